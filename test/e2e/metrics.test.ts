@@ -1,6 +1,6 @@
 /**
  * Compares /metrics with etcd's after the same requests. Every metric that etcd-ts exports under an etcd name must have
- * etcd's type, help text, labels and buckets, and the request counters must have equal values.
+ * etcd's type, labels and buckets, but a help text of its own. The request counters must have equal values.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,6 +18,7 @@ import {
   type Decoded,
   type JsonObject,
 } from "../support/index.js";
+import { copiedSentences } from "./help-pages.js";
 import { absent, equalPrefixes, extensionMetrics, legacyMetrics, mayStayZero } from "./metrics-expected.js";
 import { startPair, type PairMember } from "./pair.js";
 
@@ -191,8 +192,6 @@ const compareFamilies = (etcd: Exposition, other: Exposition): string[] => {
   const problems: string[] = [];
   for (const [name, family] of other.families) {
     const theirs = etcd.families.get(name);
-    if (theirs !== undefined && theirs.help !== family.help)
-      problems.push(`${name}: help "${family.help}", etcd "${theirs.help}"`);
     if (!isEtcds(name) || legacyMetrics.includes(name) || extensionMetrics.includes(name)) continue;
     if (theirs === undefined) problems.push(`${name}: etcd has none`);
     else if (theirs.kind !== family.kind) problems.push(`${name}: ${family.kind}, etcd ${theirs.kind}`);
@@ -232,6 +231,8 @@ const compareSamples = (etcd: Exposition, other: Exposition): string[] => {
   }
   return problems;
 };
+
+const helpOf = ({ families }: Exposition): string => [...families.values()].map(({ help }) => help).join("\n");
 
 const expired = "etcd_debugging_server_lease_expired_total{}";
 
@@ -275,6 +276,7 @@ test("metrics have etcd's names, types, labels, buckets and values", { skip }, a
     t.diagnostic(`${names.length} of etcd's ${[...etcd.families.keys()].filter(isEtcds).length} families`);
     const problems = [...compareNames(etcd, other), ...compareFamilies(etcd, other), ...compareNonzero(etcd, other)];
     assert.deepEqual([...problems, ...compareSamples(etcd, other)], []);
+    assert.deepEqual(copiedSentences({ ours: helpOf(other), etcd: helpOf(etcd) }), []);
     assert.deepEqual(await varsOf(pair.ours), await varsOf(pair.etcd));
   } finally {
     await pair.stop();

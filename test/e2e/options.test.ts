@@ -1,7 +1,7 @@
 /**
  * Compares our options with a real etcd's. Every flag in etcd's help must exist with the same default, every flag of
  * ours must be one of etcd's or a listed extension, and a member started without options must log the same values. The
- * help texts are our own and are not compared.
+ * help texts are our own, which help.test.ts checks.
  */
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";

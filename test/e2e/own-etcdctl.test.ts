@@ -1,7 +1,7 @@
 /**
  * Compares our etcdctl with etcd's. Each runs the same commands against its own, identical etcd-ts server, and must
- * produce the same exit code and the same output, byte for byte except for times. Ours must also do so against a real
- * etcd. Ours runs inside this process, which makes each command very cheap.
+ * produce the same exit code and the same output, byte for byte except for times and the descriptions in help pages.
+ * Ours must also do so against a real etcd. Ours runs inside this process, which makes each command very cheap.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -10,6 +10,7 @@ import { dirname, join, parse } from "node:path";
 import { after, before, test } from "node:test";
 import { etcdBinaries, etcdctlGuide, ourCommand, packageRoot, temporaryDir } from "../support/index.js";
 import { examplesOf, mask, sections, words, type Step } from "./etcdctl-steps.js";
+import { withoutDescriptions } from "./help-pages.js";
 import { ownEtcdctl, runOwnEtcdctl, withoutExtensions } from "./own-etcdctl.js";
 import { programEnv, runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
 
@@ -77,35 +78,11 @@ const help: readonly Step[] = [
   "elect a b -l",
   "lock",
   "ver",
-  ...[
-    "get",
-    "put",
-    "del",
-    "txn",
-    "compaction",
-    "watch",
-    "lock",
-    "elect",
-    "defrag",
-    "move-leader",
-    "version",
-    "make-mirror",
-    "completion",
-  ].map((name) => `${name} --help`),
-  ...["add", "remove", "update", "list", "promote"].map((name) => `member ${name} --help`),
-  ...["grant", "revoke", "timetolive", "list", "keep-alive"].map((name) => `lease ${name} --help`),
-  ...["health", "status", "hashkv"].map((name) => `endpoint ${name} --help`),
-  ...["add", "delete", "get", "list", "passwd", "grant-role", "revoke-role"].map((name) => `user ${name} --help`),
-  ...["add", "delete", "get", "list", "grant-permission", "revoke-permission"].map((name) => `role ${name} --help`),
-  ...["validate", "enable", "cancel"].map((name) => `downgrade ${name} --help`),
   "make-mirror",
   "make-mirror a --dest-prefix=b --no-dest-prefix",
   "completion",
   "completion nonsense",
-  "check perf --help",
   "check perf --load=nonsense",
-  "check datascale --help",
-  ...["lease", "alarm", "auth", "downgrade", "alarm disarm", "auth enable"].map((name) => `${name} --help`),
 ].map((line) => (line === "" ? { args: [] } : words(line)));
 
 const asRoot = (line: string): Step => words(`--user=root:pw ${line}`);
@@ -191,12 +168,15 @@ after(async () => {
 /** Removes log lines, which refer to locations in etcd's source. */
 const withoutLogLines = (text: string): string => text.replace(/^\{"level":.*\n/gm, "");
 
-const outcome = (step: Step, server: PairMember, { stdout, stderr, code }: ProgramResult): object => ({
-  command: step.args.join(" "),
-  code,
-  stdout: withoutExtensions(mask(stdout, server)),
-  stderr: withoutExtensions(withoutLogLines(mask(stderr, server))),
-});
+const outcome = (step: Step, server: PairMember, result: ProgramResult): object => {
+  const { stdout, stderr, code } = withoutDescriptions(result);
+  return {
+    command: step.args.join(" "),
+    code,
+    stdout: withoutExtensions(mask(stdout, server)),
+    stderr: withoutExtensions(withoutLogLines(mask(stderr, server))),
+  };
+};
 
 for (const [name, steps] of Object.entries({ help, ...sections, "etcd's guide": guide, auth })) {
   test(`own etcdctl: ${name} (${steps.length} commands)`, { skip }, async (t) => {
@@ -267,13 +247,16 @@ const partialLines: readonly string[] = [
   "nonsense ∅",
 ];
 
+/** Removes the description that follows the tab in each candidate. */
+const namesOf = (candidates: string): string => candidates.replace(/\t.+/g, "\t");
+
 test("own etcdctl: offers the same completions as etcd's", { skip }, async (t) => {
   if (cache.kind === "skipped") throw new Error("not started");
   let differing = 0;
   for (const line of partialLines) {
     const { args } = words(`__complete ${line}`);
     const [expected, actual] = await Promise.all([runProgram(cache.binaries.etcdctl, args), runOwnEtcdctl(args)]);
-    if (withoutExtensions(actual.stdout) === expected.stdout) continue;
+    if (namesOf(withoutExtensions(actual.stdout)) === namesOf(expected.stdout)) continue;
     differing++;
     t.diagnostic(`${line}: ${JSON.stringify([actual.stdout, expected.stdout])}`);
   }

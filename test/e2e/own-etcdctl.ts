@@ -14,15 +14,11 @@ export const runOwnEtcdctl = (args: readonly string[], stdin: string | Uint8Arra
     return complete(root, args) ? Promise.resolve(0) : execute(root, args, programEnv);
   });
 
-/** Removes the extension sections that follow etcd's text in help output. */
-export const withoutExtensionHelp = (help: string): string =>
-  help.replace(/\netcd-ts extension (commands|flags):\n.*/s, "");
-
 const extensionName =
   "export|import|edit|diff|revert|top|du|doctor|console|quota|rate|drain|undrain|--tree|--fail-if-stale";
 
-/** Removes etcdctl's extensions from help output, suggestions and completions. */
+/** Removes etcdctl's extensions from suggestions and completions. */
 export const withoutExtensions = (text: string): string =>
-  withoutExtensionHelp(text)
+  text
     .replace(new RegExp(`^(\t(${extensionName})|(${extensionName})\t.*)\n`, "gm"), "")
     .replace(/\n\nDid you mean this\?\n(?!\t)/, "");

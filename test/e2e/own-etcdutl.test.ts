@@ -19,7 +19,7 @@ import {
   type TemporaryDir,
 } from "../support/index.js";
 import { runInProcess } from "./run-in-process.js";
-import { withoutExtensionHelp } from "./own-etcdctl.js";
+import { withoutDescriptions } from "./help-pages.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 
 const cache = await etcdBinaries();
@@ -69,16 +69,24 @@ before(async () => {
 
 after(() => dir.remove());
 
-test("help, version and usage errors match etcd's", { skip }, async () => {
+test("the help command, version and usage errors match etcd's", { skip }, async () => {
   if (cache.kind === "skipped") throw new Error(cache.reason);
-  const commands = ["completion", "defrag", "hashkv", "migrate", "snapshot", "snapshot restore", "snapshot status"];
-  const lines = ["", "--help", "help", "help snapshot restore", "help nonsense", "version", "version --help"];
+  const lines = [
+    "",
+    "--help",
+    "help",
+    "help snapshot restore",
+    "help nonsense",
+    "version",
+    "nonsense",
+    "snapshot nonsense",
+  ];
   const [expected, actual]: [unknown[], unknown[]] = [[], []];
-  for (const line of [...lines, "nonsense", "snapshot nonsense", ...commands.map((name) => `${name} --help`)]) {
+  for (const line of lines) {
     const args = line.split(" ").filter((word) => word !== "");
-    expected.push([line, await runProgram(cache.binaries.etcdutl, args)]);
+    expected.push([line, withoutDescriptions(await runProgram(cache.binaries.etcdutl, args))]);
     const ours = await runInProcess("", () => execute(etcdutl(), args, programEnv));
-    actual.push([line, { ...ours, stdout: withoutExtensionHelp(ours.stdout) }]);
+    actual.push([line, withoutDescriptions(ours)]);
   }
   assert.deepEqual(actual, expected);
 });

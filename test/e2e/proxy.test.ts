@@ -5,9 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { silentLogger } from "../../src/platform/base/index.js";
 import { execute } from "../../src/tools/cli/index.js";
-import { proxies } from "../../src/tools/proxy/index.js";
 import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
 import {
   etcdBinaries,
@@ -19,6 +17,8 @@ import {
   until,
   type TemporaryDir,
 } from "../support/index.js";
+import { withoutDescriptions } from "./help-pages.js";
+import { ownProxies } from "./own-proxies.js";
 import { runInProcess } from "./run-in-process.js";
 import { runProgram, startMember, startPair, type PairMember, type ProgramResult } from "./pair.js";
 import { RunningCommand } from "./running.js";
@@ -29,9 +29,7 @@ const [program] = ourCommand();
 
 const commandLines = [
   "gateway",
-  "gateway --help",
   "gateway nonsense",
-  "gateway start --help",
   "gateway start --nonsense",
   "gateway start --retry-delay=x",
   "gateway start --listen-addr=x",
@@ -39,7 +37,6 @@ const commandLines = [
   "gateway start --endpoints=nonsense",
   "gateway start --endpoints=http://127.0.0.1:23790",
   "grpc-proxy",
-  "grpc-proxy start --help",
   "grpc-proxy start --resolver-prefix=a",
   "grpc-proxy start --resolver-ttl=1",
   "grpc-proxy start --resolver-prefix=a --resolver-ttl=1 --advertise-client-url=",
@@ -53,22 +50,16 @@ const commandLines = [
   "grpc-proxy start --listen-addr=127.0.0.1:0 --cert=/nowhere --key=/nowhere",
 ];
 
-/** Runs our proxy command inside this process. */
-const runOwn = (args: readonly string[]): Promise<ProgramResult> => {
-  const logger = { ...silentLogger, level: "info" as const, fatal: () => {}, flush: () => {} };
-  const dependencies = { commandLine: args, openLogger: () => logger, ready: () => {}, stopped: Promise.resolve() };
-  return runInProcess("", () => execute(proxies(dependencies), args, {}));
-};
-
-test("help output and errors match etcd's", { skip }, async () => {
+test("usage and errors match etcd's", { skip }, async () => {
   if (cache.kind === "skipped") return;
   for (const line of commandLines) {
     const args = line.split(" ");
-    const [expected, actual]: readonly ProgramResult[] = await Promise.all([
+    const [expected, actual]: [ProgramResult, ProgramResult] = await Promise.all([
       runProgram(cache.binaries.etcd, args),
-      runOwn(args),
+      runInProcess("", () => execute(ownProxies(args), args, {})),
     ]);
-    assert.deepEqual(actual, { ...expected!, stderr: expected!.stderr.replace(/^\{"level".*\n/gm, "") }, line);
+    const stderr = expected.stderr.replace(/^\{"level".*\n/gm, "");
+    assert.deepEqual(withoutDescriptions(actual), withoutDescriptions({ ...expected, stderr }), line);
   }
 });
 

@@ -35,6 +35,7 @@ export const extendedFiles: readonly string[] = [
     "etcdctl-long",
     "gateway-streams",
     "gateway-streams-node",
+    "help",
     "http-hostile",
     "http2-misuse",
     "lease-checkpoint",

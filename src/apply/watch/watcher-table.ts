@@ -8,8 +8,8 @@
  * - Held: waiting for its client to read what it was sent.
  * - Compacted: notified that its revision is compacted. It only reserves its ID until the client cancels it.
  *
- * Handles are reused. Code that stores one must also store a way to verify that it still refers to the same watcher:
- * its group, or its slot in a batch.
+ * Handles are reused. Code that stores one must also store the watcher's group, or its slot in a batch, to detect
+ * that the handle now belongs to another watcher.
  */
 import { hashOfBytes, KeyBytes } from "../../platform/base/index.js";
 import type { BucketLinks } from "./buckets.js";

@@ -19,10 +19,10 @@ const titles: Readonly<Record<Section, string>> = {
 export const usageText = `Usage:
 
   etcd [flags]
-    Start an etcd server.
+    Run one member in the foreground. Without flags, it forms a cluster of its own on localhost:2379.
 
   etcd --version
-    Show the version of etcd.
+    Print which etcd release this build is compatible with, and exit.
 
   etcd -h | --help
     Show this help.

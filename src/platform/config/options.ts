@@ -137,17 +137,17 @@ export const options = {
   name: text({
     section: "member",
     default: "default",
-    help: "Human-readable member name. Must match an entry in --initial-cluster.",
+    help: "Name under which this member appears in member lists and in --initial-cluster.",
   }),
   "data-dir": text({
     section: "member",
     default: "",
-    help: "Path to the data directory. Default: ${name}.etcd.",
+    help: "Directory in which this member keeps its database and WAL. Default: ${name}.etcd.",
   }),
   "wal-dir": text({
     section: "member",
     default: "",
-    help: "Path to a dedicated WAL directory, for example on a separate disk. Default: inside the data directory.",
+    help: "Keep the WAL in this directory, for example on a disk of its own. Default: inside the data directory.",
   }),
   "adopt-etcd-data-dir": boolean({
     section: "member",
@@ -184,29 +184,29 @@ export const options = {
   "listen-peer-urls": urls({
     section: "member",
     default: parseUrls("http://localhost:2380"),
-    help: "Comma-separated URLs to listen on for peer traffic.",
+    help: "Comma-separated URLs at which this member accepts connections from its peers.",
   }),
   "listen-client-urls": urls({
     section: "member",
     default: parseUrls("http://localhost:2379"),
-    help: "Comma-separated URLs to listen on for client traffic. They serve gRPC, and also HTTP unless --listen-client-http-urls is set.",
+    help: "Comma-separated URLs at which this member accepts connections from clients. They serve gRPC, and also HTTP unless --listen-client-http-urls is set.",
   }),
   "listen-client-http-urls": urls({
     section: "member",
     default: [],
-    help: "Comma-separated URLs to listen on for HTTP client traffic only. If set, --listen-client-urls serves only gRPC.",
+    help: "Comma-separated URLs that serve clients over HTTP, but not gRPC. If set, --listen-client-urls serves only gRPC.",
   }),
   "max-snapshots": integer({
     section: "member",
     noEffect: "the database itself is the snapshot, so no snapshot files are retained",
     default: 5,
-    help: "Maximum number of snapshot files to retain; 0 is unlimited. Deprecated since etcd 3.6.",
+    help: "Limit on the old .snap files that etcd keeps. Deprecated since etcd 3.6.",
   }),
   "max-wals": integer({
     section: "member",
     noEffect: "WAL files are deleted as soon as they are no longer needed",
     default: 5,
-    help: "Maximum number of WAL files to retain; 0 is unlimited.",
+    help: "Limit on the old WAL segments that etcd keeps.",
   }),
   "memory-mlock": boolean({
     section: "member",
@@ -254,7 +254,7 @@ export const options = {
   "max-txn-ops": integer({
     section: "member",
     default: 128,
-    help: "Maximum number of operations in each list of a transaction (compare, success, failure).",
+    help: "Reject a transaction if its compare, success or failure list has more items than this.",
   }),
   "max-request-bytes": integer({
     section: "member",
@@ -280,7 +280,7 @@ export const options = {
   "grpc-keepalive-min-time": duration({
     section: "member",
     default: 5000,
-    help: "Minimum interval that a client must leave between keepalive pings. Clients that ping more often are disconnected.",
+    help: "Disconnect clients that keep sending pings at shorter intervals than this.",
   }),
   "grpc-keepalive-interval": duration({
     section: "member",
@@ -338,7 +338,7 @@ export const options = {
   "initial-advertise-peer-urls": urls({
     section: "clustering",
     default: parseUrls("http://localhost:2380"),
-    help: "Comma-separated peer URLs of this member to advertise to the rest of the cluster.",
+    help: "Comma-separated URLs at which its peers reach this member. Stored when it first joins; change them later with etcdctl member update.",
   }),
   "initial-cluster": text({
     section: "clustering",
@@ -360,13 +360,13 @@ export const options = {
   "advertise-client-urls": urls({
     section: "clustering",
     default: parseUrls("http://localhost:2379"),
-    help: "Comma-separated client URLs of this member to advertise to clients and the rest of the cluster.",
+    help: "Comma-separated URLs at which clients reach this member, as published in the member list.",
   }),
   ...discoveryOptions,
   "strict-reconfig-check": boolean({
     section: "clustering",
     default: true,
-    help: "Reject membership changes that would cause a loss of quorum.",
+    help: "Reject a membership change if too few running members would remain to form a quorum.",
   }),
   "auto-withdraw": boolean({
     section: "clustering",
@@ -585,7 +585,7 @@ export const options = {
   cors: origins({
     section: "security",
     default: ["*"],
-    help: "Comma-separated origins allowed for cross-origin resource sharing (CORS), or * for all.",
+    help: "Web origins whose pages may call this member from a browser (CORS), separated by commas. * allows any origin.",
   }),
   "host-whitelist": set({
     section: "security",
@@ -655,7 +655,7 @@ export const options = {
   "enable-log-rotation": boolean({
     section: "logging",
     default: false,
-    help: "Enable rotation of the log file. --log-outputs must contain exactly one file path.",
+    help: "Start a new log file whenever the current one reaches the size in --log-rotation-config-json. --log-outputs must contain exactly one file path.",
   }),
   "log-rotation-config-json": text({
     section: "logging",
@@ -695,7 +695,7 @@ export const options = {
   "distributed-tracing-address": text({
     section: "tracing",
     default: "localhost:4317",
-    help: "Address of the OpenTelemetry collector.",
+    help: "Send spans to the OpenTelemetry collector at this host:port.",
   }),
   "distributed-tracing-service-name": text({
     section: "tracing",
@@ -763,7 +763,7 @@ export const options = {
     section: "features",
     go: "int64",
     default: 0,
-    help: "Maximum number of revisions deleted per compaction batch. 0 means 1000.",
+    help: "Number of old revisions that a compaction deletes before it pauses for other work. 0 means 1000.",
   }),
   "compaction-sleep-interval": duration({
     section: "features",
@@ -800,7 +800,7 @@ export const options = {
   "force-new-cluster": boolean({
     section: "unsafe",
     default: false,
-    help: "Force the creation of a new one-member cluster from this member's data. Stop all other members first.",
+    help: "Keep this member's data, but drop all its peers from the membership, so that it has a quorum alone. Stop all other members first.",
   }),
   "force-new-cluster-keep-wal": boolean({
     section: "unsafe",

@@ -24,7 +24,8 @@ interface CommandSpec<F extends Flags, P extends Flags> {
   readonly use: string;
   readonly short: string;
   readonly long?: string;
-  readonly example?: string;
+  /** Shell commands for the help page, by their purpose. test/e2e/tools/examples.test.ts checks them. */
+  readonly examples?: Readonly<Record<string, string | readonly string[]>>;
   /** Key of the group under which the parent's help lists this command. */
   readonly group?: string;
   readonly flags?: F;
@@ -59,8 +60,6 @@ interface Style {
   readonly footer?: string;
   /** Hide the global flags in help pages. */
   readonly hidesGlobalFlags?: boolean;
-  /** Help pages show only the usage, without the command's description. */
-  readonly isBrief?: boolean;
   /**
    * Print a command-line error a second time after the usage text. With "bare", repeat it without the "Error: " prefix
    * and the newline.
@@ -70,7 +69,7 @@ interface Style {
 
 export const helpUse = "help [command]";
 
-const helpFlag = (name: string): Flags => ({ help: boolFlag(`help for ${name}`, false, { short: "h" }) });
+const helpFlag: Flags = { help: boolFlag("Show this page", false, { short: "h" }) };
 
 export class Command {
   readonly name: string;
@@ -110,7 +109,7 @@ export class Command {
     set.add(this.spec.flags ?? {});
     set.add(this.spec.extensionFlags ?? {}, true);
     set.add(this.spec.persistentFlags ?? {}, isHidden);
-    set.add(helpFlag(this.name), isHidden);
+    set.add(helpFlag, isHidden);
     return set;
   }
 
@@ -134,7 +133,7 @@ export class Command {
     set.add(this.spec.persistentFlags ?? {});
     for (let ancestor = this.parent; ancestor !== undefined; ancestor = ancestor.parent)
       set.add(ancestor.spec.persistentFlags ?? {});
-    set.add(helpFlag(this.name));
+    set.add(helpFlag);
     return set;
   }
 

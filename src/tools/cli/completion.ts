@@ -144,7 +144,7 @@ Register-ArgumentCompleter -Native -CommandName '${tool}' -ScriptBlock {
 export function completionCommand(tool: string, group?: string): Command {
   return command({
     use: "completion [bash|zsh|fish|powershell]",
-    short: "Generate completion script",
+    short: "Prints a script that sets up tab completion in a shell",
     long: longText(tool),
     omitsFlagsInUseLine: true,
     choices: Object.keys(scripts),
@@ -153,42 +153,12 @@ export function completionCommand(tool: string, group?: string): Command {
   });
 }
 
-const longText = (tool: string): string => `To load completions:
+const longText = (tool: string): string => `Prints a script that sets up tab completion in a shell.
 
-Bash:
+The script asks ${tool} for the candidates, so it stays valid after an upgrade. Add the line for your shell to its
+startup file:
 
-  $ source <(${tool} completion bash)
-
-  # To load completions for each session, execute once:
-  # Linux:
-  $ ${tool} completion bash > /etc/bash_completion.d/${tool}
-  # macOS:
-  $ ${tool} completion bash > /usr/local/etc/bash_completion.d/${tool}
-
-Zsh:
-
-  # If shell completion is not already enabled in your environment,
-  # you will need to enable it.  You can execute the following once:
-
-  $ echo "autoload -U compinit; compinit" >> ~/.zshrc
-
-  # To load completions for each session, execute once:
-  $ ${tool} completion zsh > "\${fpath[1]}/_${tool}"
-
-  # You will need to start a new shell for this setup to take effect.
-
-fish:
-
-  $ ${tool} completion fish | source
-
-  # To load completions for each session, execute once:
-  $ ${tool} completion fish > ~/.config/fish/completions/${tool}.fish
-
-PowerShell:
-
-  PS> ${tool} completion powershell | Out-String | Invoke-Expression
-
-  # To load completions for every new session, run:
-  PS> ${tool} completion powershell > ${tool}.ps1
-  # and source this file from your PowerShell profile.
-`;
+  ~/.bashrc                    source <(${tool} completion bash)
+  ~/.zshrc, after compinit     source <(${tool} completion zsh)
+  ~/.config/fish/config.fish   ${tool} completion fish | source
+  $PROFILE                     Invoke-Expression (${tool} completion powershell | Out-String)`;

@@ -10,8 +10,7 @@ import { command, type Command, helpUse, firstPositionalIndex } from "./command.
 function helpCommand(root: Command, group: string): Command {
   return command({
     use: helpUse,
-    short: "Help about any command",
-    long: `Help provides help for any command in the application.\nSimply type ${root.name} help [path to command] for full details.`,
+    short: "Describes a command and its flags",
     group,
     run: ({ args }) => {
       const { command: found, rest } = root.find(args);

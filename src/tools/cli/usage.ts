@@ -5,14 +5,14 @@ import { flagUsages, FlagSet } from "./flags.js";
 const nameWidthMin = 11;
 
 export function helpText(command: Command): string {
-  const { footer = "", isBrief = false } = command.style;
-  const description = isBrief ? "" : `${(command.spec.long ?? command.spec.short).trimEnd()}\n\n`;
-  return `${description}${usageText(command)}${footer}${extensionsText(command)}`;
+  const { long, short } = command.spec;
+  const { footer = "" } = command.style;
+  return `${(long ?? short).trimEnd()}\n\n${usageText(command)}${footer}${extensionsText(command)}`;
 }
 
 const byName = (a: Command, b: Command): number => (a.name < b.name ? -1 : 1);
 
-/** Follows all of etcd's help, so that the text before it is identical to etcd's. */
+/** Lists the commands and flags that etcd lacks. */
 function extensionsText({ commands, spec }: Command): string {
   const extensions = commands.filter(({ spec }) => spec.isExtension === true && spec.isHidden !== true).sort(byName);
   const flags = new FlagSet();
@@ -31,12 +31,23 @@ export function usageText(command: Command): string {
   let text = "Usage:";
   if (spec.run !== undefined) text += `\n  ${useLine(command, flags + inherited !== "")}`;
   if (subcommands.length > 0) text += `\n  ${path} [command]`;
-  if (spec.example !== undefined) text += `\n\nExamples:\n${spec.example}`;
+  if (spec.examples !== undefined) text += `\n\nExamples:\n${examplesText(spec.examples)}`;
   if (subcommands.length > 0) text += commandLists(command, subcommands);
   if (flags !== "") text += `\n\nFlags:\n${flags.trimEnd()}`;
   if (inherited !== "") text += `\n\nGlobal Flags:\n${inherited.trimEnd()}`;
-  if (subcommands.length > 0) text += `\n\nUse "${path} [command] --help" for more information about a command.`;
+  if (subcommands.length > 0) text += `\n\nRun "${path} <command> --help" to see its arguments and flags.`;
   return `${text}\n`;
+}
+
+function examplesText(examples: NonNullable<Command["spec"]["examples"]>): string {
+  return Object.entries(examples)
+    .map(([purpose, lines]) =>
+      [`# ${purpose}`, lines]
+        .flat()
+        .map((line) => `  ${line}`)
+        .join("\n"),
+    )
+    .join("\n\n");
 }
 
 function visible(set: FlagSet): string {

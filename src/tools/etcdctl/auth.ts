@@ -49,7 +49,7 @@ async function callAndPrint<Request, Response extends WithHeader>(
 
 const statusCommand = command({
   use: "status",
-  short: "Returns authentication status",
+  short: "Shows whether clients must log in, and the revision of the users and roles",
   run: async (invocation) => {
     requireArgCount(invocation.args, 0, "auth status command does not accept any arguments");
     const session = await Session.of(invocation);
@@ -66,7 +66,16 @@ const statusCommand = command({
 
 const enableCommand = command({
   use: "enable",
-  short: "Enables authentication",
+  short: "Makes clients log in, and enforces their permissions",
+  long: `Makes clients log in, and enforces their permissions.
+
+The user root must exist. If it lacks the role root, it is granted that role first.`,
+  examples: {
+    "Create root and turn authentication on": [
+      'echo "$PASSWORD" | etcdctl user add root --interactive=false',
+      "etcdctl auth enable",
+    ],
+  },
   run: async (invocation) => {
     requireArgCount(invocation.args, 0, "auth enable command does not accept any arguments");
     const session = await Session.of(invocation);
@@ -87,7 +96,7 @@ const enableCommand = command({
 
 const disableCommand = command({
   use: "disable",
-  short: "Disables authentication",
+  short: "Gives every client full access without a login. Users and roles are kept",
   run: async (invocation) => {
     requireArgCount(invocation.args, 0, "auth disable command does not accept any arguments");
     const session = await Session.of(invocation);
@@ -97,9 +106,8 @@ const disableCommand = command({
 });
 
 export const authCommand = command({
-  use: "auth <enable or disable>",
-  short: "Enable or disable authentication. Use `etcdctl auth --help` to see subcommands",
-  long: "Enable or disable authentication",
+  use: "auth <subcommand>",
+  short: "Turns authentication on or off",
   group: "auth",
   commands: [enableCommand, disableCommand, statusCommand],
 });
@@ -107,9 +115,11 @@ export const authCommand = command({
 // user
 
 const userAddFlags = {
-  interactive: boolFlag("Read password from stdin instead of interactive terminal", true),
-  "new-user-password": stringFlag("Supply password from the command line flag"),
-  "no-password": boolFlag("Create a user without password (CN based auth only)"),
+  interactive: boolFlag("Prompt for the password twice. If false, take the first word of standard input", true),
+  "new-user-password": stringFlag("Password of the user. Other local users can see it in the process list"),
+  "no-password": boolFlag(
+    "Set no password, so that the user can log in only with a client certificate that has its name as the CN",
+  ),
 };
 
 /** Reads a new password: interactively with confirmation, or as the first word of standard input. */
@@ -132,8 +142,8 @@ function parseNewUser(given: string, flags: Values<typeof userAddFlags>): { name
 }
 
 const userAddCommand = command({
-  use: "add <user name or user:password> [options]",
-  short: "Adds a new user",
+  use: "add <user name>[:password]",
+  short: "Creates a user, who has no roles at first",
   flags: userAddFlags,
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "user add command requires user name as its argument");
@@ -145,7 +155,7 @@ const userAddCommand = command({
 
 const userDeleteCommand = command({
   use: "delete <user name>",
-  short: "Deletes a user",
+  short: "Removes a user",
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "user delete command requires user name as its argument");
     const name = invocation.args[0]!;
@@ -154,9 +164,9 @@ const userDeleteCommand = command({
 });
 
 const userGetCommand = command({
-  use: "get <user name> [options]",
-  short: "Gets detailed information of a user",
-  flags: { detail: boolFlag("Show permissions of roles granted to the user") },
+  use: "get <user name>",
+  short: "Shows a user's roles",
+  flags: { detail: boolFlag("Also list the key ranges that each role may read and write") },
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "user get command requires user name as its argument");
     const name = invocation.args[0]!;
@@ -181,7 +191,7 @@ const userGetCommand = command({
 
 const userListCommand = command({
   use: "list",
-  short: "Lists all users",
+  short: "Prints the name of every user",
   run: async (invocation) => {
     requireArgCount(invocation.args, 0, "user list command requires no arguments");
     const session = await Session.of(invocation);
@@ -195,9 +205,11 @@ const userListCommand = command({
 });
 
 const userPasswordCommand = command({
-  use: "passwd <user name> [options]",
-  short: "Changes password of user",
-  flags: { interactive: boolFlag("If true, read password from stdin instead of interactive terminal", true) },
+  use: "passwd <user name>",
+  short: "Sets a user's password",
+  flags: {
+    interactive: boolFlag("Prompt for the password twice. If false, take the first word of standard input", true),
+  },
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "user passwd command requires user name as its argument");
     const name = invocation.args[0]!;
@@ -208,7 +220,7 @@ const userPasswordCommand = command({
 
 const userGrantRoleCommand = command({
   use: "grant-role <user name> <role name>",
-  short: "Grants a role to a user",
+  short: "Gives a user a role's permissions",
   run: async (invocation) => {
     requireArgCount(invocation.args, 2, "user grant command requires user name and role name as its argument");
     const [user = "", role = ""] = invocation.args;
@@ -223,7 +235,7 @@ const userGrantRoleCommand = command({
 
 const userRevokeRoleCommand = command({
   use: "revoke-role <user name> <role name>",
-  short: "Revokes a role from a user",
+  short: "Takes a role away from a user",
   run: async (invocation) => {
     requireArgCount(invocation.args, 2, "user revoke-role requires user name and role name as its argument");
     const [name = "", role = ""] = invocation.args;
@@ -238,8 +250,14 @@ const userRevokeRoleCommand = command({
 
 export const userCommand = command({
   use: "user <subcommand>",
-  short: "User related commands. Use `etcdctl user --help` to see subcommands",
-  long: "User related commands",
+  short: "Manages users, their passwords and their roles",
+  examples: {
+    "Create a user and give it the existing role shop": [
+      'echo "$PASSWORD" | etcdctl user add alice --interactive=false',
+      "etcdctl user grant-role alice shop",
+    ],
+    "Show what the user may do": "etcdctl user get alice --detail",
+  },
   group: "auth",
   commands: [
     userAddCommand,
@@ -291,7 +309,7 @@ async function showRole(client: EtcdClient, display: Display, role: string): Pro
 
 const roleAddCommand = command({
   use: "add <role name>",
-  short: "Adds a new role",
+  short: "Creates a role, which has no permissions at first",
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "role add command requires role name as its argument");
     const name = invocation.args[0]!;
@@ -301,7 +319,7 @@ const roleAddCommand = command({
 
 const roleDeleteCommand = command({
   use: "delete <role name>",
-  short: "Deletes a role",
+  short: "Removes a role, also from the users who have it",
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "role delete command requires role name as its argument");
     const role = invocation.args[0]!;
@@ -311,7 +329,7 @@ const roleDeleteCommand = command({
 
 const roleGetCommand = command({
   use: "get <role name>",
-  short: "Gets detailed information of a role",
+  short: "Shows the key ranges that a role may read and write",
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "role get command requires role name as its argument");
     const role = invocation.args[0]!;
@@ -322,7 +340,7 @@ const roleGetCommand = command({
 
 const roleListCommand = command({
   use: "list",
-  short: "Lists all roles",
+  short: "Prints the name of every role",
   run: async (invocation) => {
     requireArgCount(invocation.args, 0, "role list command requires no arguments");
     await callAndPrint(
@@ -335,20 +353,13 @@ const roleListCommand = command({
   },
 });
 
-const rangeFlags = (
-  verb: string,
-): { prefix: ReturnType<typeof boolFlag>; "from-key": ReturnType<typeof boolFlag> } => ({
-  prefix: boolFlag(`${verb} a prefix permission`),
-  "from-key": boolFlag(
-    `${verb} a permission of keys that are greater than or equal to the given key using byte compare`,
-  ),
-});
+const rangeFlags = {
+  prefix: boolFlag("The permission covers every key that starts with <key>"),
+  "from-key": boolFlag("The permission covers <key> and every key that sorts after it"),
+};
 
 /** Returns the key range of a permission. A range end of "\0" means all keys from `key` onward. */
-function permissionRange(
-  args: readonly string[],
-  flags: Values<ReturnType<typeof rangeFlags>>,
-): { key: Buffer; rangeEnd: Buffer } {
+function permissionRange(args: readonly string[], flags: Values<typeof rangeFlags>): { key: Buffer; rangeEnd: Buffer } {
   const [first = "", end] = args;
   const { prefix, "from-key": fromKey } = flags;
   const zero = Buffer.of(0);
@@ -364,9 +375,12 @@ function permissionRange(
 const permissionTypes: Readonly<Record<string, number>> = PermissionType;
 
 const roleGrantCommand = command({
-  use: "grant-permission [options] <role name> <permission type> <key> [endkey]",
-  short: "Grants a key to a role",
-  flags: rangeFlags("grant"),
+  use: "grant-permission <role name> read|write|readwrite <key> [endkey]",
+  short: "Lets a role read or write one key, a prefix or a range",
+  long: `Lets a role read or write one key, a prefix or a range.
+
+A range includes <key> and excludes <endkey>.`,
+  flags: rangeFlags,
   run: async (invocation) => {
     const [name = "", type = "", ...range] = invocation.args;
     if (range.length === 0)
@@ -380,8 +394,11 @@ const roleGrantCommand = command({
 
 const roleRevokeCommand = command({
   use: "revoke-permission <role name> <key> [endkey]",
-  short: "Revokes a key from a role",
-  flags: rangeFlags("revoke"),
+  short: "Removes a permission from a role",
+  long: `Removes a permission from a role.
+
+Give the key, prefix or range exactly as it was granted. A part of a range cannot be revoked.`,
+  flags: rangeFlags,
   run: async (invocation) => {
     const [role = "", ...range] = invocation.args;
     if (range.length === 0)
@@ -401,8 +418,13 @@ const roleRevokeCommand = command({
 
 export const roleCommand: Command = command({
   use: "role <subcommand>",
-  short: "Role related commands. Use `etcdctl role --help` to see subcommands",
-  long: "Role related commands",
+  short: "Manages roles, which are named sets of permissions on keys",
+  examples: {
+    "Create a role with full access to one prefix": [
+      "etcdctl role add shop",
+      "etcdctl role grant-permission shop readwrite shop/ --prefix",
+    ],
+  },
   group: "auth",
   commands: [
     roleAddCommand,

@@ -37,8 +37,8 @@ const scaleLoads = {
 const maintenanceTimeoutMs = 30_000;
 
 const commonFlags = {
-  "auto-compact": boolFlag("Compact storage with last revision after test is finished."),
-  "auto-defrag": boolFlag("Defragment storage after test is finished."),
+  "auto-compact": boolFlag("Afterwards, discard the history of all keys in the cluster, not only of the test keys"),
+  "auto-defrag": boolFlag("Afterwards, defragment each member in --endpoints"),
 };
 
 function parseLoadName(name: string): "s" | "m" | "l" | "xl" {
@@ -153,15 +153,22 @@ async function measureRoundTripSeconds(client: EtcdClient): Promise<number> {
 }
 
 const perfCommand = command({
-  use: "perf [options]",
-  short: "Check the performance of the etcd cluster",
+  use: "perf",
+  short: "Writes at a fixed rate for 60 seconds, and reports whether the cluster keeps up",
+  long: `Writes at a fixed rate for 60 seconds, and reports whether the cluster keeps up.
+
+The test passes if no put fails, the cluster reaches 90% of the rate, no put takes over 500 ms, and the standard
+deviation of the latency is at most 100 ms.`,
   flags: {
     load: stringFlag(
-      "The performance check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge). Different workload models use different configurations in terms of number of clients and expected throughput.",
+      "Target rate: s (150 puts/s from 50 clients), m (1,000 from 200), l (8,000 from 500) or xl (15,000 from 1,000)",
       "s",
       { choices: ["small", "medium", "large", "xLarge"] },
     ),
-    prefix: stringFlag("The prefix for writing the performance check's keys.", "/etcdctl-check-perf/"),
+    prefix: stringFlag(
+      "Prefix for the test keys. It must be empty, and is emptied again at the end",
+      "/etcdctl-check-perf/",
+    ),
     ...commonFlags,
   },
   run: async (invocation) => {
@@ -218,16 +225,19 @@ async function requireMemoryMetrics(session: Session, when: string): Promise<Met
 const memoryOf = (metrics: Metrics): number => metrics.get("process_resident_memory_bytes") ?? 0;
 
 const datascaleCommand = command({
-  use: "datascale [options]",
-  short: "Check the memory usage of holding data for different workloads on a given server endpoint.",
-  long: "If no endpoint is provided, localhost will be used. If multiple endpoints are provided, first endpoint will be used.",
+  use: "datascale",
+  short: "Writes many keys, and reports how much a member's memory grows",
+  long: `Writes many keys, and reports how much a member's memory grows.
+
+It reads the resident memory from the /metrics page of the first endpoint, before and after the writes.`,
   flags: {
-    load: stringFlag(
-      "The datascale check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)",
-      "s",
-      { choices: ["small", "medium", "large", "xLarge"] },
+    load: stringFlag("Number of 1 KiB key-value pairs: s (10,000), m (100,000), l (1 million) or xl (3 million)", "s", {
+      choices: ["small", "medium", "large", "xLarge"],
+    }),
+    prefix: stringFlag(
+      "Prefix for the test keys. It must be empty, and is emptied again at the end",
+      "/etcdctl-check-datascale/",
     ),
-    prefix: stringFlag("The prefix for writing the datascale check's keys.", "/etcdctl-check-datascale/"),
     ...commonFlags,
   },
   run: async (invocation) => {
@@ -257,8 +267,7 @@ const datascaleCommand = command({
 
 export const checkCommand = command({
   use: "check <subcommand>",
-  short: "commands for checking properties of the etcd cluster. Use `etcdctl check --help` to see subcommands",
-  long: "commands for checking properties of the etcd cluster",
+  short: "Runs a write load against the cluster to test its speed or memory use",
   group: "utility",
   commands: [perfCommand, datascaleCommand],
 });

@@ -93,10 +93,19 @@ async function runLocked(program: readonly string[], holder: Holder, environment
 }
 
 export const lockCommand = command({
-  use: "lock <lockname> [exec-command arg1 arg2 ...]",
-  short: "Acquires a named lock",
+  use: "lock <name> [flags] [-- program [argument...]]",
+  short: "Waits for a lock, and holds it while a program runs or until it is interrupted",
+  long: `Waits for a lock, and holds it while a program runs or until it is interrupted.
+
+Without a program, it prints the key that represents the lock. A program gets that key in ETCD_LOCK_KEY and the
+revision at which the lock was acquired in ETCD_LOCK_REV, and etcdctl exits with the program's exit code.
+The program keeps running if the lock is lost.`,
+  examples: {
+    "Run a job on one host at a time":
+      "etcdctl lock locks/report -- sh -c 'echo \"locked at revision $ETCD_LOCK_REV\"'",
+  },
   group: "concurrency",
-  flags: { ttl: intFlag("timeout for session", 10) },
+  flags: { ttl: intFlag("Seconds for which the lock stays held if etcdctl crashes or loses its connection", 10) },
   run: async (invocation) => {
     const [name, ...program] = invocation.args;
     if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
@@ -126,10 +135,20 @@ async function lead(session: Session, client: EtcdClient, name: string, proposal
 }
 
 export const electCommand = command({
-  use: "elect <election-name> [proposal]",
-  short: "Observes and participates in leader election",
+  use: "elect <name> [proposal]",
+  short: "Campaigns in a leader election, or follows its leader",
+  long: `Campaigns in a leader election, or follows its leader.
+
+A candidate waits for the earlier candidates to leave, prints its key and <proposal> once it leads, and resigns
+when it is interrupted. If it crashes, the next candidate takes over within 60 seconds.`,
+  examples: {
+    "Campaign, with this host's name as the proposal": 'etcdctl elect scheduler "$(hostname)"',
+    "Follow the leader": "etcdctl elect scheduler --listen",
+  },
   group: "concurrency",
-  flags: { listen: boolFlag("observation mode", false, { short: "l" }) },
+  flags: {
+    listen: boolFlag("Print the current leader and each later one, without campaigning", false, { short: "l" }),
+  },
   run: async (invocation) => {
     const [name, proposal] = invocation.args;
     const fail = (text: string): never => {

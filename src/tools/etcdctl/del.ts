@@ -6,10 +6,10 @@ import { keyRange } from "./range.js";
 import { orFail, Session } from "./session.js";
 
 export const delFlags = {
-  prefix: boolFlag("delete keys with matching prefix"),
-  "prev-kv": boolFlag("return deleted key-value pairs"),
-  "from-key": boolFlag("delete keys that are greater than or equal to the given key using byte compare"),
-  range: boolFlag("delete range of keys"),
+  prefix: boolFlag("Delete every key that starts with <key>"),
+  "prev-kv": boolFlag("Also print the keys and values that were deleted"),
+  "from-key": boolFlag("Delete <key> and every key that sorts after it"),
+  range: boolFlag("Confirm that two arguments mean a range. Without it, del warns and waits for 2 seconds"),
 };
 
 const warningDelayMs = 2000;
@@ -46,8 +46,16 @@ export function delFieldLines(display: Display, { header, deleted, prevKvs }: De
 }
 
 export const delCommand = command({
-  use: "del [options] <key> [range_end]",
-  short: "Removes the specified key or range of keys [key, range_end)",
+  use: "del <key> [range_end]",
+  short: "Deletes one key, a prefix or a range",
+  long: `Deletes one key, a prefix or a range.
+
+It prints the number of deleted keys. A range includes <key> and excludes <range_end>.`,
+  examples: {
+    "Delete a key and show its last value": "etcdctl del config/color --prev-kv",
+    "Delete everything under a prefix": "etcdctl del cache/ --prefix",
+    "Delete the keys from log/2024 up to, but not including, log/2025": "etcdctl del --range log/2024 log/2025",
+  },
   group: "kv",
   flags: delFlags,
   run: async (invocation) => {

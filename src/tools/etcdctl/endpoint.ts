@@ -80,7 +80,10 @@ function showHealth(display: Display, list: readonly Health[]): void {
 
 const healthCommand = command({
   use: "health",
-  short: "Checks the healthiness of endpoints specified in `--endpoints` flag",
+  short: "Tests whether each endpoint can serve a linearizable read and reports no alarm",
+  long: `Tests whether each endpoint can serve a linearizable read and reports no alarm.
+
+The exit code is 1 if any endpoint fails the test.`,
   run: async (invocation) => {
     const session = await Session.of(invocation);
     const endpoints = await targetEndpoints(session, invocation);
@@ -195,10 +198,10 @@ function listJson<T extends object>(
 
 const statusCommand = command({
   use: "status",
-  short: "Prints out the status of endpoints specified in `--endpoints` flag",
-  long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
-The items in the lists are endpoint, ID, version, db size, is leader, is learner, raft term, raft index, raft applied index, errors.
-`,
+  short: "Shows each endpoint's version, database size, role and Raft position",
+  long: `Shows each endpoint's version, database size, role and Raft position.
+
+The default format prints one line per endpoint, without titles. Use -w table to see what each column means.`,
   run: async (invocation) => {
     const session = await Session.of(invocation);
     const query = { method: maintenanceRpc.Status, request: {}, what: "status" };
@@ -224,8 +227,11 @@ function hashTable(responses: readonly EndpointResponse<HashKVResponse>[]): Tabl
 
 const hashKvCommand = command({
   use: "hashkv",
-  short: "Prints the KV history hash for each endpoint in --endpoints",
-  persistentFlags: { rev: intFlag("maximum revision to hash (default: latest revision)") },
+  short: "Prints a hash of each endpoint's keys and their history, to compare members",
+  long: `Prints a hash of each endpoint's keys and their history, to compare members.
+
+Hashes are comparable only if they cover the same revisions, so pass --rev if clients are writing.`,
+  persistentFlags: { rev: intFlag("Hash the history up to this revision. 0 means the current one") },
   run: async (invocation) => {
     const session = await Session.of(invocation);
     const { display } = session;
@@ -245,8 +251,11 @@ const hashKvCommand = command({
 
 export const endpointCommand = command({
   use: "endpoint <subcommand>",
-  short: "Endpoint related commands. Use `etcdctl endpoint --help` to see subcommands",
-  long: "Endpoint related commands",
+  short: "Queries members one by one for their health, status or hash",
+  examples: {
+    "Check every member": "etcdctl endpoint health --cluster",
+    "Find the leader and compare database sizes": "etcdctl endpoint status --cluster -w table",
+  },
   group: "cluster",
   persistentFlags: clusterFlag,
   commands: [healthCommand, statusCommand, hashKvCommand],

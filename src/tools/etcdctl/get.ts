@@ -18,24 +18,32 @@ const targets = {
   VERSION: SortTarget.VERSION,
 };
 
-export const consistencyFlag = stringFlag("Linearizable(l) or Serializable(s)", "l", { choices: ["l", "s"] });
+export const consistencyFlag = stringFlag(
+  "l (linearizable) sees every completed write; s (serializable) needs no quorum, but may be stale",
+  "l",
+  { choices: ["l", "s"] },
+);
 
 export const getFlags = {
   consistency: consistencyFlag,
-  order: stringFlag("Order of results; ASCEND or DESCEND (ASCEND by default)", "", { choices: Object.keys(orders) }),
-  "sort-by": stringFlag("Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION", "", { choices: Object.keys(targets) }),
-  limit: intFlag("Maximum number of results"),
-  prefix: boolFlag("Get keys with matching prefix"),
-  "from-key": boolFlag("Get keys that are greater than or equal to the given key using byte compare"),
-  rev: intFlag("Specify the kv revision"),
-  "keys-only": boolFlag("Get only the keys"),
-  "count-only": boolFlag("Get only the count"),
-  "print-value-only": boolFlag('Only write values when using the "simple" output format'),
-  "min-create-rev": intFlag("Minimum create revision"),
-  "max-create-rev": intFlag("Maximum create revision"),
-  "min-mod-rev": intFlag("Minimum modification revision"),
-  "max-mod-rev": intFlag("Maximum modification revision"),
-  stream: boolFlag("Use the RangeStream RPC"),
+  order: stringFlag("Sort direction: ASCEND, which is the default, or DESCEND", "", { choices: Object.keys(orders) }),
+  "sort-by": stringFlag(
+    "Field to sort by: KEY, which is the default, VALUE, VERSION, or the CREATE or MODIFY revision",
+    "",
+    { choices: Object.keys(targets) },
+  ),
+  limit: intFlag("Return at most this many keys. 0 means all"),
+  prefix: boolFlag("Read every key that starts with <key>"),
+  "from-key": boolFlag("Read <key> and every key that sorts after it"),
+  rev: intFlag("Read the keys as they were at this revision. 0 means the current one"),
+  "keys-only": boolFlag("Leave out the values"),
+  "count-only": boolFlag("Count the matching keys without reading them. Requires -w fields"),
+  "print-value-only": boolFlag("Leave out the keys. Requires -w simple"),
+  "min-create-rev": intFlag("Skip keys that were created before this revision"),
+  "max-create-rev": intFlag("Skip keys that were created after this revision"),
+  "min-mod-rev": intFlag("Skip keys that last changed before this revision"),
+  "max-mod-rev": intFlag("Skip keys that last changed after this revision"),
+  stream: boolFlag("Fetch the result in chunks, so that it can exceed the size limit of one response"),
 };
 
 /** Parses --consistency. Returns true for a serializable read, which does not need a quorum. */
@@ -141,8 +149,18 @@ function treeOptions({ flags, flagSet }: Invocation<typeof getFlags>): TreeOptio
 }
 
 export const getCommand = command({
-  use: "get [options] <key> [range_end]",
-  short: "Gets the key or a range of keys",
+  use: "get <key> [range_end]",
+  short: "Reads one key, a prefix or a range",
+  long: `Reads one key, a prefix or a range.
+
+Each key and each value is printed on a line of its own. A range includes <key> and excludes <range_end>.
+If no key matches, the output is empty and the exit code is 0.`,
+  examples: {
+    "Print only the value of a key": "etcdctl get config/color --print-value-only",
+    "List the keys under a prefix": "etcdctl get config/ --prefix --keys-only",
+    "Count all keys": 'etcdctl get "" --prefix --count-only -w fields',
+    "Show the five keys that changed last": 'etcdctl get "" --prefix --sort-by MODIFY --order DESCEND --limit 5',
+  },
   group: "kv",
   flags: getFlags,
   extensionFlags: treeFlag,

@@ -3,39 +3,57 @@ import { durationFlag, intFlag, stringFlag, stringListFlag, boolFlag } from "../
 
 /** Flags that every command accepts. Each has an environment variable: ETCDCTL_DIAL_TIMEOUT sets --dial-timeout. */
 export const globalFlags = {
-  endpoints: stringListFlag("gRPC endpoints", ["127.0.0.1:2379"]),
-  debug: boolFlag("enable client-side debug logging"),
-  "write-out": stringFlag("set the output format (fields, json, protobuf, simple, table)", "simple", {
-    short: "w",
-    choices: ["fields", "json", "protobuf", "simple", "table"],
-  }),
-  hex: boolFlag("print byte strings as hex encoded strings"),
-  "dial-timeout": durationFlag("dial timeout for client connections", 2000, "2s"),
-  "command-timeout": durationFlag("timeout for short running command (excluding dial timeout)", 5000, "5s"),
-  "keepalive-time": durationFlag("keepalive time for client connections", 2000, "2s"),
-  "keepalive-timeout": durationFlag("keepalive timeout for client connections", 6000, "6s"),
-  "max-request-bytes": intFlag(
-    "client-side request send limit in bytes (if 0, it defaults to 2.0 MiB (2 * 1024 * 1024).)",
+  endpoints: stringListFlag("Members to connect to, as comma-separated URLs or host:port pairs", ["127.0.0.1:2379"]),
+  debug: boolFlag("Print the effective value of every global flag, including passwords, to standard error"),
+  "write-out": stringFlag(
+    "Output format: simple, json, fields, table or protobuf. Not every command supports all of them",
+    "simple",
+    {
+      short: "w",
+      choices: ["fields", "json", "protobuf", "simple", "table"],
+    },
   ),
-  "max-recv-bytes": intFlag('client-side response receive limit in bytes (if 0, it defaults to "math.MaxInt32")'),
-  "insecure-transport": boolFlag("disable transport security for client connections", true),
-  "insecure-discovery": boolFlag("accept insecure SRV records describing cluster endpoints", true),
+  hex: boolFlag("Show keys, values and IDs in hexadecimal"),
+  "dial-timeout": durationFlag("Time limit for connecting and logging in as --user", 2000, "2s"),
+  "command-timeout": durationFlag(
+    "Time limit for commands such as get, put and defrag. It applies to snapshot save only if it is set",
+    5000,
+    "5s",
+  ),
+  "keepalive-time": durationFlag(
+    "Interval between pings that detect a dead connection. Raised to at least 10s; 0 disables them",
+    2000,
+    "2s",
+  ),
+  "keepalive-timeout": durationFlag("Time after which a connection is closed if a ping gets no response", 6000, "6s"),
+  "max-request-bytes": intFlag("Largest request to send, in bytes. 0 means 2 MiB"),
+  "max-recv-bytes": intFlag("Largest response to accept, in bytes. 0 means 2 GiB"),
+  "insecure-transport": boolFlag(
+    "Connect without TLS to endpoints that have no scheme, unless another flag configures TLS",
+    true,
+  ),
+  "insecure-discovery": boolFlag(
+    "Let --discovery-srv return http:// endpoints. If false, certificates must be valid for that domain",
+    true,
+  ),
   "insecure-skip-tls-verify": boolFlag(
-    "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)",
+    "Trust any certificate that a member presents. This lets an attacker impersonate the member",
   ),
-  cert: stringFlag("identify secure client using this TLS certificate file"),
-  key: stringFlag("identify secure client using this TLS key file"),
-  cacert: stringFlag("verify certificates of TLS-enabled secure servers using this CA bundle"),
-  "auth-jwt-token": stringFlag(
-    "JWT token used for authentication (if this option is used, --user and --password should not be set)",
+  cert: stringFlag("PEM file with the client certificate to present to members"),
+  key: stringFlag("PEM file with the private key for --cert"),
+  cacert: stringFlag("PEM file with the CAs that sign the members' certificates, instead of the system's CAs"),
+  "auth-jwt-token": stringFlag("Send this JWT with each request instead of logging in. Overrides --user"),
+  user: stringFlag("Log in as this user, given as name or name:password. A missing password is prompted for"),
+  password: stringFlag("Password for --user, whose whole value is then the name"),
+  "discovery-srv": stringFlag(
+    "Take the endpoints from the _etcd-client-ssl and _etcd-client SRV records of this DNS domain",
+    "",
+    { short: "d" },
   ),
-  user: stringFlag("username[:password] for authentication (prompt if password is not supplied)"),
-  password: stringFlag(
-    "password for authentication (if this option is used, --user option shouldn't include password)",
+  "discovery-srv-name": stringFlag(
+    'Suffix of the SRV service: with "a", --discovery-srv looks up _etcd-client-ssl-a and _etcd-client-a',
   ),
-  "discovery-srv": stringFlag("domain name to query for SRV records describing cluster endpoints", "", { short: "d" }),
-  "discovery-srv-name": stringFlag("service name to query when using DNS discovery"),
 };
 
 /** The --cluster flag of `endpoint`, `defrag` and `top`. */
-export const clusterFlag = { cluster: boolFlag("use all endpoints from the cluster member list") };
+export const clusterFlag = { cluster: boolFlag("Address every member of the cluster, not only those in --endpoints") };

@@ -40,8 +40,8 @@ function idAndTtl(display: Display, header: ResponseHeader | undefined, id: bigi
 }
 
 const grantCommand = command({
-  use: "grant <ttl>",
-  short: "Creates leases",
+  use: "grant <seconds>",
+  short: "Creates a lease with a time to live in seconds, and prints its ID",
   run: async (invocation) => {
     if (invocation.args.length !== 1) throw badArguments("lease grant command needs TTL argument");
     const TTL = ttlArgument(invocation.args[0]!);
@@ -68,8 +68,8 @@ function ttlArgument(given: string): number {
 }
 
 const revokeCommand = command({
-  use: "revoke <leaseID>",
-  short: "Revokes leases",
+  use: "revoke <lease ID>",
+  short: "Ends a lease now, which deletes its keys",
   run: async (invocation) => {
     if (invocation.args.length !== 1) throw badArguments("lease revoke command needs 1 argument");
     const ID = leaseArgument(invocation.args[0]!, badId);
@@ -86,9 +86,9 @@ const revokeCommand = command({
 });
 
 const timeToLiveCommand = command({
-  use: "timetolive <leaseID> [options]",
-  short: "Get lease information",
-  flags: { keys: boolFlag("Get keys attached to this lease") },
+  use: "timetolive <lease ID>",
+  short: "Shows how many seconds a lease has left",
+  flags: { keys: boolFlag("Also list the keys that will be deleted with the lease") },
   run: async (invocation) => {
     if (invocation.args.length !== 1) throw badArguments("lease timetolive command needs lease ID as argument");
     const session = await Session.of(invocation);
@@ -118,7 +118,7 @@ const timeToLiveCommand = command({
 
 const listCommand = command({
   use: "list",
-  short: "List all active leases",
+  short: "Prints the ID of every lease",
   run: async (invocation) => {
     const session = await Session.of(invocation);
     const client = await session.connect();
@@ -141,9 +141,9 @@ function showKeepAlive(display: Display, { header, ID, TTL }: LeaseKeepAliveResp
 }
 
 const keepAliveCommand = command({
-  use: "keep-alive [options] <leaseID>",
-  short: "Keeps leases alive (renew)",
-  flags: { once: boolFlag("Resets the keep-alive time to its original value and cobrautl.Exits immediately") },
+  use: "keep-alive <lease ID>",
+  short: "Renews a lease repeatedly, until it is interrupted or the lease ends",
+  flags: { once: boolFlag("Renew the lease a single time, and exit") },
   run: async (invocation) => {
     if (invocation.args.length !== 1) throw badArguments("lease keep-alive command needs lease ID as argument");
     const ID = leaseArgument(invocation.args[0]!, badId);
@@ -166,8 +166,17 @@ const keepAliveCommand = command({
 
 export const leaseCommand = command({
   use: "lease <subcommand>",
-  short: "Lease related commands. Use `etcdctl lease --help` to see subcommands",
-  long: "Lease related commands",
+  short: "Manages leases, which delete their keys unless they are renewed in time",
+  examples: {
+    "Write a key that disappears after 60 seconds": [
+      "lease=$(etcdctl lease grant 60 | cut -d' ' -f2)",
+      'etcdctl put services/web 10.0.0.7 --lease "$lease"',
+    ],
+    "Restart the 60 seconds, and check the result": [
+      'etcdctl lease keep-alive --once "$lease"',
+      'etcdctl lease timetolive --keys "$lease"',
+    ],
+  },
   group: "kv",
   commands: [grantCommand, revokeCommand, timeToLiveCommand, listCommand, keepAliveCommand],
 });

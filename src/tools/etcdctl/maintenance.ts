@@ -72,18 +72,23 @@ async function disarmAll(client: EtcdClient, deadline: number): Promise<AlarmRes
 
 export const alarmCommand = command({
   use: "alarm <subcommand>",
-  short: "Alarm related commands. Use `etcdctl alarm --help` to see subcommands",
-  long: "Alarm related commands",
+  short: "Shows and clears the NOSPACE and CORRUPT alarms, which block writes",
   group: "cluster",
   commands: [
-    alarmSubcommand("disarm", "Disarms all alarms", disarmAll),
-    alarmSubcommand("list", "Lists all alarms", listAlarms),
+    alarmSubcommand("disarm", "Clears every active alarm. Fix its cause first, or it is raised again", disarmAll),
+    alarmSubcommand("list", "Shows each active alarm and the member that it concerns", listAlarms),
   ],
 });
 
 export const defragCommand = command({
   use: "defrag",
-  short: "Defragments the storage of the etcd members with given endpoints",
+  short: "Shrinks the database files of running members by releasing their free space",
+  long: `Shrinks the database files of running members by releasing their free space.
+
+It handles the endpoints one after another. Only space that a compaction has freed can be released.`,
+  examples: {
+    "Defragment all members, and allow each five minutes": "etcdctl defrag --cluster --command-timeout 5m",
+  },
   group: "cluster",
   persistentFlags: clusterFlag,
   run: async (invocation) => {
@@ -119,8 +124,11 @@ function transfereeArgument(args: readonly string[]): bigint {
 }
 
 export const moveLeaderCommand = command({
-  use: "move-leader <transferee-member-id>",
-  short: "Transfers leadership to another etcd cluster member.",
+  use: "move-leader <member ID>",
+  short: "Makes another voting member the leader",
+  long: `Makes another voting member the leader.
+
+--endpoints must include the current leader. The ID is hexadecimal, as member list prints it.`,
   group: "cluster",
   run: async (invocation) => {
     const targetID = transfereeArgument(invocation.args);
@@ -174,24 +182,31 @@ function downgradeSubcommand(name: string, use: string, short: string, action: n
 }
 
 export const downgradeCommand = command({
-  use: "downgrade <TARGET_VERSION>",
-  short: "Downgrade related commands. Use `etcdctl downgrade --help` to see subcommands",
-  long: "Downgrade related commands",
+  use: "downgrade <subcommand>",
+  short: "Lowers the cluster version, so that members can run the previous minor release",
+  examples: {
+    "Check whether the cluster can go back to 3.6": "etcdctl downgrade validate 3.6",
+  },
   group: "cluster",
   commands: [
     downgradeSubcommand(
       "validate",
-      "validate <TARGET_VERSION>",
-      "Validate downgrade capability before starting downgrade",
+      "validate <version>",
+      "Checks whether the cluster can go back to a version, and changes nothing",
       DowngradeAction.VALIDATE,
     ),
     downgradeSubcommand(
       "enable",
-      "enable <TARGET_VERSION>",
-      "Start a downgrade action to cluster",
+      "enable <version>",
+      "Lowers the cluster version; then replace the members' binaries one at a time",
       DowngradeAction.ENABLE,
     ),
-    downgradeSubcommand("cancel", "cancel", "Cancel the ongoing downgrade action to cluster", DowngradeAction.CANCEL),
+    downgradeSubcommand(
+      "cancel",
+      "cancel",
+      "Abandons a downgrade, so that the cluster version can rise again",
+      DowngradeAction.CANCEL,
+    ),
   ],
 });
 
@@ -205,10 +220,20 @@ function revisionArgument(given: string): number {
 }
 
 export const compactionCommand = command({
-  use: "compaction [options] <revision>",
-  short: "Compacts the event history in etcd",
+  use: "compaction <revision>",
+  short: "Discards the history before a revision",
+  long: `Discards the history before a revision.
+
+Current values are kept, but reads and watches at earlier revisions fail from then on. The freed space is reused
+for new writes; defrag returns it to the file system.`,
+  examples: {
+    "Discard all history": [
+      "revision=$(etcdctl get any-key -w fields | awk '/^\"Revision\"/ { print $3 }')",
+      'etcdctl compaction "$revision"',
+    ],
+  },
   group: "kv",
-  flags: { physical: boolFlag("'true' to wait for compaction to physically remove all old revisions") },
+  flags: { physical: boolFlag("Return only after the member has deleted the discarded revisions from its database") },
   run: async (invocation) => {
     if (invocation.args.length !== 1) throw badArguments("compaction command needs 1 argument");
     const revision = revisionArgument(invocation.args[0]!);

@@ -25,19 +25,25 @@ const reportMs = 30_000;
 const copyBytesMax = 1 << 18;
 
 const mirrorFlags = {
-  prefix: stringFlag("Key-value prefix to mirror"),
-  rev: intFlag("Specify the kv revision to start to mirror"),
-  "max-txn-ops": uintFlag("Maximum number of operations permitted in a transaction during syncing updates.", 128),
-  "dest-prefix": stringFlag("destination prefix to mirror a prefix to a different prefix in the destination cluster"),
-  "no-dest-prefix": boolFlag("mirror key-values to the root of the destination cluster"),
-  "dest-cert": stringFlag("Identify secure client using this TLS certificate file for the destination cluster"),
-  "dest-key": stringFlag("Identify secure client using this TLS key file"),
-  "dest-cacert": stringFlag("Verify certificates of TLS enabled secure servers using this CA bundle"),
-  "dest-insecure-transport": boolFlag("Disable transport security for client connections", true),
-  "dest-user": stringFlag("Destination username[:password] for authentication (prompt if password is not supplied)"),
-  "dest-password": stringFlag(
-    "Destination password for authentication (if this option is used, --user option shouldn't include password)",
+  prefix: stringFlag("Copy only the keys that start with this prefix"),
+  rev: intFlag("Skip the initial copy, and replay the changes from this revision on. Must be above 1 to take effect"),
+  "max-txn-ops": uintFlag(
+    "Most writes to send to the destination in one transaction. Must not exceed its own --max-txn-ops",
+    128,
   ),
+  "dest-prefix": stringFlag("Replace --prefix with this prefix in the destination's keys"),
+  "no-dest-prefix": boolFlag("Strip --prefix from the destination's keys"),
+  "dest-cert": stringFlag("PEM file with the client certificate to present to the destination"),
+  "dest-key": stringFlag("PEM file with the private key for --dest-cert"),
+  "dest-cacert": stringFlag("PEM file with the CAs that sign the destination's certificates"),
+  "dest-insecure-transport": boolFlag(
+    "Connect without TLS to a destination that has no scheme, unless another flag configures TLS",
+    true,
+  ),
+  "dest-user": stringFlag(
+    "Log in to the destination as this user, given as name or name:password. A missing password is prompted for",
+  ),
+  "dest-password": stringFlag("Password for --dest-user, whose whole value is then the name"),
 };
 
 /** Copies keys from one cluster to another, then replicates every change to them. */
@@ -122,8 +128,16 @@ class Mirror {
 }
 
 export const makeMirrorCommand = command({
-  use: "make-mirror [options] <destination>",
-  short: "Makes a mirror at the destination etcd cluster",
+  use: "make-mirror <destination>",
+  short: "Copies keys to another cluster, and keeps applying their changes there",
+  long: `Copies keys to another cluster, and keeps applying their changes there.
+
+The source is --endpoints, and <destination> is one endpoint of the other cluster. Leases and revisions are not
+preserved. The total number of writes is printed every 30 seconds.`,
+  examples: {
+    "Mirror config/ to standby/config/ on another cluster":
+      "etcdctl make-mirror --prefix config/ --dest-prefix standby/config/ 10.0.1.1:2379",
+  },
   group: "utility",
   flags: mirrorFlags,
   run: async (invocation) => {

@@ -22,8 +22,7 @@ import { consistencyFlag, isSerializable } from "./get.js";
 import { changeDrain } from "./member-drain.js";
 import { orFail, Session } from "./session.js";
 
-const peerUrlsFlag = (adjective: string): ReturnType<typeof stringFlag> =>
-  stringFlag(`comma separated peer URLs for the ${adjective} member.`);
+const peerUrlsFlag = stringFlag("URLs at which its peers reach the member, separated by commas. Required");
 
 /**
  * Returns the URLs of --peer-urls unchanged. Like etcd's client, it rejects invalid URLs without contacting the
@@ -81,9 +80,18 @@ function hexMember({ ID, name, peerURLs, clientURLs, isLearner }: Member): strin
 const padded = (id: bigint): string => id.toString(16).padStart(16);
 
 const memberAddCommand = command({
-  use: "add <memberName> [options]",
-  short: "Adds a member into the cluster",
-  flags: { "peer-urls": peerUrlsFlag("new"), learner: boolFlag("indicates if the new member is raft learner") },
+  use: "add <name>",
+  short: "Registers a new member, and prints the variables with which to start it",
+  long: `Registers a new member, and prints the variables with which to start it.
+
+A voting member counts toward the quorum at once, even before it runs. It is safer to add a learner and promote it.`,
+  examples: {
+    "Add a learner": "etcdctl member add n4 --learner --peer-urls http://10.0.0.4:2380",
+  },
+  flags: {
+    "peer-urls": peerUrlsFlag,
+    learner: boolFlag("Add a learner, which replicates but does not count toward the quorum until it is promoted"),
+  },
   run: async (invocation) => {
     const [name] = invocation.args;
     if (name === undefined) throw badArguments("member name not provided");
@@ -145,8 +153,8 @@ async function changeMember<Request>(
 }
 
 const memberRemoveCommand = command({
-  use: "remove <memberID>",
-  short: "Removes a member from the cluster",
+  use: "remove <member ID>",
+  short: "Takes a member out of the cluster permanently",
   run: async (invocation) => {
     const ID = memberIdArgument(invocation.args);
     await changeMember(invocation, clusterRpc.MemberRemove, { ID }, "removed from");
@@ -154,9 +162,9 @@ const memberRemoveCommand = command({
 });
 
 const memberUpdateCommand = command({
-  use: "update <memberID> [options]",
-  short: "Updates a member in the cluster",
-  flags: { "peer-urls": peerUrlsFlag("updated") },
+  use: "update <member ID>",
+  short: "Replaces a member's peer URLs",
+  flags: { "peer-urls": peerUrlsFlag },
   run: async (invocation) => {
     const ID = memberIdArgument(invocation.args);
     const peerURLs = peerUrlsOf(invocation.flags["peer-urls"]);
@@ -165,9 +173,8 @@ const memberUpdateCommand = command({
 });
 
 const memberPromoteCommand = command({
-  use: "promote <memberID>",
-  short: "Promotes a non-voting member in the cluster",
-  long: "Promotes a non-voting learner member to a voting one in the cluster.\n",
+  use: "promote <member ID>",
+  short: "Gives a learner a vote, provided that it has caught up with the leader",
   run: async (invocation) => {
     const ID = memberIdArgument(invocation.args);
     await changeMember(invocation, clusterRpc.MemberPromote, { ID }, "promoted in");
@@ -175,7 +182,7 @@ const memberPromoteCommand = command({
 });
 
 const memberDrainCommand = command({
-  use: "drain <memberID>",
+  use: "drain <member ID>",
   short: "Moves leadership and clients away from a member",
   long: "Moves leadership and clients away from a member, until it is undrained or restarts. It still votes and replicates.\n",
   isExtension: true,
@@ -186,7 +193,7 @@ const memberDrainCommand = command({
 });
 
 const memberUndrainCommand = command({
-  use: "undrain <memberID>",
+  use: "undrain <member ID>",
   short: "Returns a drained member to service",
   isExtension: true,
   run: async (invocation) => {
@@ -222,10 +229,15 @@ function memberFieldLines(display: Display, { header, members }: MembershipRespo
 
 const memberListCommand = command({
   use: "list",
-  short: "Lists all members in the cluster",
-  long: `When --write-out is set to simple, this command prints out comma-separated member lists for each endpoint.
-The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learner.
-`,
+  short: "Shows the ID, name and URLs of each member",
+  long: `Shows the ID, name and URLs of each member.
+
+The other member commands take the hexadecimal ID in the first column. A member that was added but has never run
+is "unstarted". The last column is true for a learner.`,
+  examples: {
+    "Show the members, with column titles": "etcdctl member list -w table",
+    "Ask a member that has lost its quorum": "etcdctl member list --consistency s",
+  },
   flags: { consistency: consistencyFlag },
   run: async (invocation) => {
     const linearizable = !isSerializable(invocation.flags.consistency);
@@ -244,8 +256,7 @@ The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learne
 
 export const memberCommand = command({
   use: "member <subcommand>",
-  short: "Membership related commands. Use `etcdctl member --help` to see subcommands",
-  long: "Membership related commands",
+  short: "Shows and changes which members form the cluster",
   group: "cluster",
   commands: [
     memberAddCommand,

@@ -15,10 +15,13 @@ import { formatted, type Display } from "./display.js";
 import { orFail, Session } from "./session.js";
 
 export const putFlags = {
-  lease: stringFlag("lease ID (in hexadecimal) to attach to the key", "0"),
-  "prev-kv": boolFlag("return the previous key-value pair before modification"),
-  "ignore-value": boolFlag("updates the key using its current value"),
-  "ignore-lease": boolFlag("updates the key using its current lease"),
+  lease: stringFlag(
+    "Delete the key when this lease ends. The ID is hexadecimal, as lease grant prints it; 0 means no lease",
+    "0",
+  ),
+  "prev-kv": boolFlag("Also print the key and value that this put replaces"),
+  "ignore-value": boolFlag("Keep the value and change only the lease. The key must exist"),
+  "ignore-lease": boolFlag("Keep the key attached to its lease. The key must exist"),
 };
 
 const argumentsMessage = "put command needs 1 argument and input from stdin or 2 arguments";
@@ -60,27 +63,17 @@ export function putFieldLines(display: Display, { header, prevKv }: PutResponse)
 }
 
 export const putCommand = command({
-  use: "put [options] <key> <value> (<value> can also be given from stdin)",
-  short: "Puts the given key into the store",
-  long: `
-Puts the given key into the store.
+  use: "put <key> [value]",
+  short: "Creates a key or replaces its value",
+  long: `Creates a key or replaces its value.
 
-When <value> begins with '-', <value> is interpreted as a flag.
-Insert '--' for workaround:
-
-$ put <key> -- <value>
-$ put -- <key> <value>
-
-If <value> isn't given as a command line argument and '--ignore-value' is not specified,
-this command tries to read the value from standard input.
-
-If <lease> isn't given as a command line argument and '--ignore-lease' is not specified,
-this command tries to read the value from standard input.
-
-For example,
-$ cat file | put <key>
-will store the content of the file to <key>.
-`,
+Without <value>, the value is all of standard input, including a final newline. A put detaches the key from its
+lease, unless you pass --lease or --ignore-lease.`,
+  examples: {
+    "Set a key": "etcdctl put config/color blue",
+    "Store a file": "etcdctl put config/hosts < /etc/hosts",
+    "End the flags with -- if the key or value starts with a dash": "etcdctl put -- config/offset -5",
+  },
   group: "kv",
   flags: putFlags,
   run: async (invocation) => {

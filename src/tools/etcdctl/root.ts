@@ -32,27 +32,29 @@ const version = "3.7.5";
 const apiVersion = "3.7";
 
 const groups = {
-  kv: "Key-value commands",
-  cluster: "Cluster maintenance commands",
-  concurrency: "Concurrency commands",
-  auth: "Authentication commands",
-  utility: "Utility commands",
+  kv: "Keys and leases:",
+  cluster: "Members and maintenance:",
+  concurrency: "Locks and elections:",
+  auth: "Access control:",
+  utility: "Other:",
 };
 
 const optionsCommand = command({
   use: "options",
-  short: "Show the global command-line flags",
+  short: "Lists the flags that all commands share, such as --endpoints",
   group: "utility",
   run: () => {
     const set = new FlagSet();
     set.add(globalFlags);
-    print(`The following options can be passed to any command:\n\n${flagUsages(set.entries())}`);
+    const title =
+      "Global flags. Each has a variable, such as ETCDCTL_DIAL_TIMEOUT for --dial-timeout; set only one of the two.";
+    print(`${title}\n\n${flagUsages(set.entries())}`);
   },
 });
 
 const versionCommand = command({
   use: "version",
-  short: "Prints the version of etcdctl",
+  short: "Shows which etcd release and API this tool is compatible with",
   group: "utility",
   run: () => print(`etcdctl version: ${version}\nAPI version: ${apiVersion}\n`),
 });
@@ -60,11 +62,11 @@ const versionCommand = command({
 export function etcdctl(): Command {
   const root = command({
     use: "etcdctl",
-    short: "A simple command line client for etcd3.",
+    short: "Reads and writes the keys of a running etcd-ts or etcd cluster, and administers it",
     persistentFlags: globalFlags,
     style: {
       groups,
-      footer: 'Use "etcdctl options" for a list of global command-line options (applies to all commands).\n',
+      footer: 'Run "etcdctl options" to see the flags for endpoints, TLS, credentials and output formats.\n',
       hidesGlobalFlags: true,
     },
     commands: [

@@ -29,24 +29,6 @@ import {
 import { globalFlags } from "./global-flags.js";
 import { logFailure, Session } from "./session.js";
 
-const example = `  # Save snapshot to a given file
-  etcdctl snapshot save /backup/etcd-snapshot.db
-  
-  # Get snapshot from given address and save it to file
-  etcdctl snapshot save --endpoints=127.0.0.1:3000 /backup/etcd-snapshot.db
-  
-  # Get snapshot from given address with certificates
-  etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/etcd/ca.crt --cert=/etc/etcd/etcd.crt --key=/etc/etcd/etcd.key snapshot save /backup/etcd-snapshot.db
-  
-  # Get snapshot with certain user and password
-  etcdctl --user=root --password=password123 snapshot save /backup/etcd-snapshot.db
-  
-  # Get snapshot from given address with timeout
-  etcdctl --endpoints=https://127.0.0.1:2379 --dial-timeout=20s snapshot save /backup/etcd-snapshot.db
-  
-  # Save snapshot with desirable time format
-  etcdctl snapshot save /mnt/backup/etcd/backup_$(date +%Y%m%d_%H%M%S).db`;
-
 interface SavedSnapshot {
   readonly bytes: number;
   /** Storage version. Empty for servers before 3.6, which do not report it. */
@@ -155,9 +137,18 @@ function openForWriting(path: string): number {
 }
 
 const saveCommand = command({
-  use: "save <filename>",
-  short: "Stores an etcd node backend snapshot to a given file",
-  example,
+  use: "save <file>",
+  short: "Downloads a copy of one member's database to a file",
+  long: `Downloads a copy of one member's database to a file.
+
+--endpoints must name exactly one member. The file gets its name only once it is complete and its checksum is
+verified. etcdutl snapshot restore turns it into a data directory.`,
+  examples: {
+    "Back up the cluster, and inspect the result": [
+      "etcdctl snapshot save backup.db",
+      "etcdutl snapshot status backup.db -w table",
+    ],
+  },
   extensionFlags: staleFlag,
   run: async (invocation) => {
     const [path] = invocation.args;
@@ -214,8 +205,7 @@ const forwardToEtcdutl = (name: string): Command =>
 
 export const snapshotCommand = command({
   use: "snapshot <subcommand>",
-  short: "Manages etcd node snapshots",
-  example,
+  short: "Backs up the cluster to a file",
   group: "cluster",
   commands: [saveCommand, forwardToEtcdutl("status"), forwardToEtcdutl("restore")],
 });

@@ -58,7 +58,7 @@ async function list(
 const limitNames = ["keys", "bytes"] as const;
 
 const quotaSetCommand = command({
-  use: "set <prefix> [options]",
+  use: "set <prefix>",
   short: "Sets the quota of a prefix, replacing both of its limits",
   flags: {
     keys: uintFlag("Maximum number of keys; 0 means unlimited"),
@@ -128,7 +128,7 @@ function rateSubject(name: string, isUser: boolean): { user: string } | { prefix
 }
 
 const rateSetCommand = command({
-  use: "set <prefix or user> <requests per second> [options]",
+  use: "set <prefix or user> <requests per second>",
   short: "Sets the rate limit of a prefix or user, which applies per member",
   flags: rateFlags,
   run: async (invocation) => {
@@ -144,7 +144,7 @@ const rateSetCommand = command({
 });
 
 const rateDeleteCommand = command({
-  use: "delete <prefix or user> [options]",
+  use: "delete <prefix or user>",
   short: "Removes a rate limit",
   flags: rateFlags,
   run: async (invocation) => {

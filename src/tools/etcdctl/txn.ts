@@ -185,33 +185,24 @@ function txnJson({ header, succeeded, responses }: TxnResponse): string {
 }
 
 export const txnCommand = command({
-  use: "txn [options]",
-  short: "Txn processes all the requests in one transaction",
-  long: `Txn reads multiple etcd requests from standard input and applies them as a single atomic transaction.
+  use: "txn",
+  short: "Compares keys and, depending on the result, runs requests atomically",
+  long: `Compares keys and, depending on the result, runs requests atomically.
 
-A transaction consists of three components:
-1) a list of conditions,
-2) a list of requests to apply if all the conditions are true,
-3) a list of requests to apply if any condition is false.
+Standard input has three blocks, with one item per line. Each block ends with an empty line, and may have no items:
 
-Example interactive stdin usage:
+  comparisons   such as value("k") = "v", with the operator =, !=, < or >. Instead of value, you can compare
+                version, create or mod (revisions), or lease (a hexadecimal ID). A missing key has version 0.
+  on success    get, put and del commands, with their usual flags, to run if every comparison holds
+  on failure    commands to run otherwise
 
----
-etcdctl txn -i
-# compares:
-mod("key1") > "0"
-
-# success requests (get, put, delete):
-put key1 "overwrote-key1"
-
-# failure requests (get, put, delete):
-put key1 "created-key1"
-put key2 "some extra key"
----
-
-Refer to https://github.com/etcd-io/etcd/blob/main/etcdctl/README.md#txn-options.`,
+The output is SUCCESS or FAILURE, followed by the result of each command. The exit code is 0 in both cases.`,
+  examples: {
+    "Create a key if it does not exist, and read it otherwise":
+      "printf '%s\\n' 'version(\"owner\") = \"0\"' '' 'put owner alice' '' 'get owner' '' | etcdctl txn",
+  },
   group: "kv",
-  flags: { interactive: boolFlag("Input transaction in interactive mode", false, { short: "i" }) },
+  flags: { interactive: boolFlag("Print a prompt before each of the three blocks", false, { short: "i" }) },
   run: async (invocation) => {
     if (invocation.args.length !== 0) throw badArguments("txn command does not accept argument");
     const session = await Session.of(invocation);

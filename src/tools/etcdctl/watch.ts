@@ -32,11 +32,15 @@ import { Session } from "./session.js";
 import { splitWords } from "./words.js";
 
 const watchFlags = {
-  interactive: boolFlag("Interactive mode", false, { short: "i" }),
-  prefix: boolFlag("Watch on a prefix if prefix is set"),
-  rev: intFlag("Revision to start watching"),
-  "prev-kv": boolFlag("get the previous key-value pair before the event happens"),
-  "progress-notify": boolFlag("get periodic watch progress notification from server"),
+  interactive: boolFlag(
+    'Read "watch <key> [flags]" and "progress" lines from standard input, to run several watches at once',
+    false,
+    { short: "i" },
+  ),
+  prefix: boolFlag("Watch every key that starts with <key>"),
+  rev: intFlag("Begin with the past changes from this revision on. 0 shows only new changes"),
+  "prev-kv": boolFlag("Also print the value that each change replaced"),
+  "progress-notify": boolFlag("Print the current revision periodically while no watched key changes"),
 };
 
 interface WatchSpec {
@@ -224,8 +228,18 @@ function readWatchLine(rawArgs: readonly string[], environment: Environment): Wa
 }
 
 export const watchCommand = command({
-  use: "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-  short: "Watches events stream on keys or prefixes",
+  use: "watch <key> [range_end] [flags] [-- program [argument...]]",
+  short: "Prints each change to a key, a prefix or a range, until it is interrupted",
+  long: `Prints each change to a key, a prefix or a range, until it is interrupted.
+
+A program after -- runs once per change, with the variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
+ETCD_WATCH_VALUE, all in double quotes, and ETCD_WATCH_REVISION. If the program fails, the watch ends.
+
+ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END can take the place of the arguments.`,
+  examples: {
+    "Follow a prefix, with the old and the new values": "etcdctl watch config/ --prefix --prev-kv",
+    "Run a program for each change": "etcdctl watch config/ --prefix -- printenv ETCD_WATCH_KEY",
+  },
   group: "kv",
   flags: watchFlags,
   run: async (invocation) => {

@@ -18,7 +18,7 @@ import { Progress } from "./progress.js";
 import { globalFlags } from "./show.js";
 
 export const convertCommand = command({
-  use: "convert --data-dir {data dir} [--to etcd] [options]",
+  use: "convert --data-dir {data dir} [--to etcd]",
   short: "Converts a stopped member's data directory between the formats of etcd and etcd-ts",
   isExtension: true,
   flags: {

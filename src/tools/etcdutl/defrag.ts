@@ -5,9 +5,15 @@ import { globalFlags } from "./show.js";
 import { openStored, storedMember } from "./stored-database.js";
 
 export const defragCommand = command({
-  use: "defrag",
-  short: "Defragments the storage of the etcd",
-  flags: { "data-dir": stringFlag("Required. Defragments a data directory not in use by etcd.") },
+  use: "defrag --data-dir {data dir}",
+  short: "Shrinks a stopped member's database file by rewriting it without its free space",
+  long: `Shrinks a stopped member's database file by rewriting it without its free space.
+
+For a running member, use etcdctl defrag.`,
+  examples: {
+    "Defragment a data directory": "etcdutl defrag --data-dir n1.etcd",
+  },
+  flags: { "data-dir": stringFlag("Data directory of the stopped member. Required") },
   required: ["data-dir"],
   run: async ({ flags, flagSet }) => {
     const dataDir = flags["data-dir"];

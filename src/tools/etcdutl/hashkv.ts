@@ -19,9 +19,15 @@ const statusMessages: Readonly<Partial<Record<RevisionStatus, string>>> = {
 };
 
 export const hashKvCommand = command({
-  use: "hashkv <filename>",
-  short: "Prints the KV history hash of a given file",
-  flags: { rev: intFlag("maximum revision to hash (default: latest revision)") },
+  use: "hashkv <snapshot or data dir>",
+  short: "Prints a hash of the keys and their history in a snapshot or data directory",
+  long: `Prints a hash of the keys and their history in a snapshot or data directory.
+
+Two copies of the same data have the same hash if the two revisions printed after it are equal too.`,
+  examples: {
+    "Hash a snapshot": "etcdutl hashkv backup.db -w table",
+  },
+  flags: { rev: intFlag("Hash the history up to this revision. 0 means the last one") },
   extensionFlags: keyFlag,
   run: (invocation) =>
     withCommandErrors(async () => {

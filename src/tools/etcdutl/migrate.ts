@@ -129,14 +129,18 @@ async function changesFor(
 }
 
 export const migrateCommand = command({
-  use: "migrate",
-  short: "Migrates schema of etcd data dir files to make them compatible with different etcd version",
+  use: "migrate --data-dir {data dir} --target-version {version}",
+  short: "Changes the storage version of a stopped member's data, for another minor release",
+  long: `Changes the storage version of a stopped member's data, for another minor release.
+
+It does not change the file format: etcdutl convert switches between those of etcd-ts and etcd.`,
+  examples: {
+    "Mark the data as that of release 3.6": "etcdutl migrate --data-dir n1.etcd --target-version 3.6",
+  },
   flags: {
-    "data-dir": stringFlag("Path to the etcd data dir"),
-    "target-version": stringFlag(
-      'Target etcd version to migrate contents of data dir. Minimal value 3.5. Format "X.Y" for example 3.6.',
-    ),
-    force: boolFlag("Ignore migration failure and forcefully override storage version. Not recommended."),
+    "data-dir": stringFlag("Data directory of the stopped member. Required"),
+    "target-version": stringFlag("Storage version to write: 3.5, 3.6 or 3.7. Required"),
+    force: boolFlag("Write the version even if it is unknown, or if the WAL has entries that it cannot read"),
   },
   required: ["data-dir", "target-version"],
   run: async ({ flags, flagSet }) => {

@@ -15,7 +15,7 @@ const apiVersion = "3.7";
 
 const versionCommand = command({
   use: "version",
-  short: "Prints the version of etcdutl",
+  short: "Shows which etcd release and API this tool is compatible with",
   run: () => print(`etcdutl version: ${version}\nAPI version: ${apiVersion}\n`),
 });
 
@@ -23,9 +23,9 @@ export function etcdutl(): Command {
   return withHelp(
     command({
       use: "etcdutl",
-      short: "An administrative command line tool for etcd3.",
+      short: "Works on snapshot files and on the data directories of stopped members",
       persistentFlags: globalFlags,
-      style: { isBrief: true, repeatsErrors: true },
+      style: { repeatsErrors: true },
       commands: [
         checkCommand,
         convertCommand,

@@ -11,8 +11,8 @@ import {
 } from "../cli/index.js";
 
 export const globalFlags = {
-  timeout: durationFlag("time to wait to obtain a file lock on db file, 0 to block indefinitely", 10_000, "10s"),
-  "write-out": stringFlag("set the output format (fields, json, protobuf, simple, table)", "simple", {
+  timeout: durationFlag("Time to wait for another process to release the database. 0 means no limit", 10_000, "10s"),
+  "write-out": stringFlag("Output format: simple, json, fields or table", "simple", {
     short: "w",
     choices: ["fields", "json", "protobuf", "simple", "table"],
   }),

@@ -61,11 +61,14 @@ function statusOf(file: BoltFile): Status {
 }
 
 const statusCommand = command({
-  use: "status <filename>",
-  short: "Gets backend snapshot status of a given file",
-  long: `When --write-out is set to simple, this command prints out comma-separated status lists for each endpoint.
-The items in the lists are hash, revision, total keys, total size.
-`,
+  use: "status <file>",
+  short: "Checks the structure of a snapshot, and summarizes its contents",
+  long: `Checks the structure of a snapshot, and summarizes its contents.
+
+The columns are a hash of the contents, the last revision, the number of keys, the size and the storage version.`,
+  examples: {
+    "Show the summary, with column titles": "etcdutl snapshot status backup.db -w table",
+  },
   extensionFlags: keyFlag,
   run: (invocation) =>
     withCommandErrors(async () => {
@@ -119,32 +122,43 @@ async function verifiedSnapshot(
 const mapBytes = 10_737_418_240;
 
 const restoreCommand = command({
-  use: "restore <filename> --data-dir {output dir} [options]",
-  short: "Restores an etcd member snapshot to an etcd directory",
+  use: "restore <snapshot or backup>",
+  short: "Creates a member's data directory from a snapshot or a continuous backup",
+  long: `Creates a member's data directory from a snapshot or a continuous backup.
+
+The result belongs to a new cluster. To restore several members, run it for each with the same backup,
+--initial-cluster and --initial-cluster-token.`,
+  examples: {
+    "Restore a single member for local use": "etcdutl snapshot restore backup.db --data-dir local.etcd",
+    "Restore the first of three members, without letting revisions go back": [
+      "etcdutl snapshot restore backup.db --name n1 --initial-advertise-peer-urls http://10.0.0.1:2380 \\",
+      "  --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380 \\",
+      "  --initial-cluster-token restore-1 --bump-revision 1000000000 --mark-compacted",
+    ],
+  },
   flags: {
-    "data-dir": stringFlag("Path to the output data directory"),
-    "wal-dir": stringFlag("Path to the WAL directory (use --data-dir if none given)"),
+    "data-dir": stringFlag("Directory to create, <name>.etcd unless this is set. It must be empty or absent"),
+    "wal-dir": stringFlag("Put the WAL in this directory instead of inside the data directory"),
     "initial-cluster": stringFlag(
-      "Initial cluster configuration for restore bootstrap",
+      "All members of the new cluster, as comma-separated name=peerURL pairs",
       "default=http://localhost:2380",
     ),
     "initial-cluster-token": stringFlag(
-      "Initial cluster token for the etcd cluster during restore bootstrap",
+      "Text from which the new IDs are derived. Choose one that the cluster has never had",
       "etcd-cluster",
     ),
     "initial-advertise-peer-urls": stringFlag(
-      "List of this member's peer URLs to advertise to the rest of the cluster",
+      "URLs at which its peers reach the restored member. They must match its entry in --initial-cluster",
       "http://localhost:2380",
     ),
-    name: stringFlag("Human-readable name for this member", "default"),
-    "skip-hash-check": boolFlag("Ignore snapshot integrity hash value (required if copied from data directory)"),
-    "initial-memory-map-size": uintFlag(
-      "Initial memory map size of the database in bytes. It uses the default value if not defined or defined to 0",
-      mapBytes,
+    name: stringFlag("Which member of --initial-cluster to restore", "default"),
+    "skip-hash-check": boolFlag("Do not verify the checksum. Needed for a member/snap/db file, which has none"),
+    "initial-memory-map-size": uintFlag("Has no effect in etcd-ts", mapBytes),
+    "bump-revision": uintFlag(
+      "Add this number to the revision, so that clients never see it go back. Requires --mark-compacted",
     ),
-    "bump-revision": uintFlag("How much to increase the latest revision after restore"),
     "mark-compacted": boolFlag(
-      "Mark the latest revision after restore as the point of scheduled compaction (required if --bump-revision > 0, disallowed otherwise)",
+      "Treat all earlier revisions as compacted, so that watchers must read again. Requires --bump-revision",
     ),
   },
   extensionFlags: { ...targetFlags, ...keyFlag },
@@ -215,6 +229,6 @@ const restoreCommand = command({
 
 export const snapshotCommand = command({
   use: "snapshot <subcommand>",
-  short: "Manages etcd node snapshots",
+  short: "Inspects and restores snapshots and continuous backups",
   commands: [restoreCommand, statusCommand, listCommand, verifyCommand, eventsCommand, salvageCommand],
 });

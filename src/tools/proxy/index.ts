@@ -16,7 +16,7 @@ import type { ProxyDependencies } from "./proxy-dependencies.js";
 export function proxies(dependencies: ProxyDependencies): Command {
   return command({
     use: "etcd",
-    short: "etcd server",
+    short: "Runs a proxy in front of a cluster",
     style: { repeatsErrors: "bare" },
     commands: [gatewayCommand(dependencies), grpcProxyCommand(dependencies)],
   });

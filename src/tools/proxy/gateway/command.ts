@@ -20,15 +20,21 @@ import { ProxyStartError, type ProxyDependencies } from "../proxy-dependencies.j
 import { addressOf, socketOptions, TcpProxy, type Remote } from "./tcp-proxy.js";
 
 const flags = {
-  "listen-addr": stringFlag("listen address", "127.0.0.1:23790"),
-  "discovery-srv": stringFlag("DNS domain used to bootstrap initial cluster"),
-  "discovery-srv-name": stringFlag("service name to query when using DNS discovery"),
-  "insecure-discovery": boolFlag("accept insecure SRV records"),
-  "trusted-ca-file": stringFlag(
-    "path to the client server TLS CA file for verifying the discovered endpoints when discovery-srv is provided.",
+  "listen-addr": stringFlag("Accept client connections at this host:port", "127.0.0.1:23790"),
+  "discovery-srv": stringFlag(
+    "Take the endpoints from the _etcd-client-ssl and _etcd-client SRV records of this DNS domain",
   ),
-  endpoints: stringListFlag("comma separated etcd cluster endpoints", ["127.0.0.1:2379"]),
-  "retry-delay": durationFlag("duration of delay before retrying failed endpoints", 60_000, "1m0s"),
+  "discovery-srv-name": stringFlag(
+    'Suffix of the SRV service: with "a", --discovery-srv looks up _etcd-client-ssl-a and _etcd-client-a',
+  ),
+  "insecure-discovery": boolFlag("Use every endpoint that --discovery-srv finds, not only the reachable https:// ones"),
+  "trusted-ca-file": stringFlag("Has no effect in etcd-ts: clients verify the members' certificates themselves"),
+  endpoints: stringListFlag("Members to forward to, as comma-separated URLs or host:port pairs", ["127.0.0.1:2379"]),
+  "retry-delay": durationFlag(
+    "Time for which an endpoint is skipped after a connection to it has failed",
+    60_000,
+    "1m0s",
+  ),
 };
 
 /** Fails the command with a message on stdout, which is where etcd prints these errors. */
@@ -98,9 +104,21 @@ export function gatewayCommand({ commandLine, openLogger, ready, stopped }: Prox
   };
   return command({
     use: "gateway <subcommand>",
-    short: "gateway related command",
+    short: "Gives clients one stable address by forwarding their TCP connections to members",
     commands: [
-      command({ use: "start", short: "start the gateway", flags, run: (invocation) => start(invocation.flags) }),
+      command({
+        use: "start",
+        short: "Runs the gateway in the foreground",
+        long: `Runs the gateway in the foreground.
+
+It spreads connections over the endpoints, and does not read their traffic, so TLS passes through unchanged.`,
+        examples: {
+          "Forward a local port to three members":
+            "etcd gateway start --listen-addr 127.0.0.1:23790 --endpoints n1:2379,n2:2379,n3:2379",
+        },
+        flags,
+        run: (invocation) => start(invocation.flags),
+      }),
     ],
   });
 }

@@ -203,11 +203,20 @@ function openFrontend(
 export function grpcProxyCommand(dependencies: ProxyDependencies): Command {
   return command({
     use: "grpc-proxy <subcommand>",
-    short: "grpc-proxy related command",
+    short: "Takes load off a cluster by sharing watches and caching serializable reads",
     commands: [
       command({
         use: "start",
-        short: "start the grpc proxy",
+        short: "Runs the gRPC proxy in the foreground",
+        long: `Runs the gRPC proxy in the foreground.
+
+Only writes through the same proxy invalidate its cache, so a serializable read can stay stale indefinitely.`,
+        examples: {
+          "Serve three members on a local port":
+            "etcd grpc-proxy start --listen-addr 127.0.0.1:23790 --endpoints n1:2379,n2:2379,n3:2379",
+          "Keep the keys of all clients under a prefix":
+            "etcd grpc-proxy start --endpoints n1:2379 --namespace staging/",
+        },
         flags,
         run: (invocation) => start(invocation, dependencies),
       }),
