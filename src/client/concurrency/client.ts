@@ -18,7 +18,8 @@ export interface ConcurrencyClient {
   readonly isCanceled: boolean;
   range(request: RangeRequestInit): Promise<RangeResponse>;
   deleteRange(request: DeleteRangeRequestInit): Promise<DeleteRangeResponse>;
-  txn(request: TxnRequestInit): Promise<TxnResponse>;
+  /** `isRepeatable` marks a transaction that the client may send again after a lost connection. */
+  txn(request: TxnRequestInit, options?: { readonly isRepeatable: boolean }): Promise<TxnResponse>;
   grantLease(request: LeaseGrantRequestInit): Promise<LeaseGrantResponse>;
   /**
    * Yields the responses of one watch, including the creation response, until the consumer stops iterating. Throws if

@@ -1,4 +1,4 @@
-/** Builds the KV requests for locks and elections, in the same way as Go's concurrency package. */
+/** Builds the KV requests for locks and elections. Their keys and conditions are shared with clientv3. */
 import { prefixEnd } from "../../platform/base/index.js";
 import { createdAt, deleteOp, putOp, rangeOp, rangesOf, SortOrder, SortTarget } from "../../proto/index.js";
 import type { PutRequestInit, RangeRequestInit, TxnRequestInit, TxnResponse } from "../../proto/index.js";
@@ -17,7 +17,7 @@ export function readBytesMax(messageBytesMax: number): number {
   return Math.max(messageBytesMax, Math.min(2 * messageBytesMax + framingBytes, readBytesCap));
 }
 
-type KeyRange = Pick<RangeRequestInit, "key" | "rangeEnd">;
+export type KeyRange = Pick<RangeRequestInit, "key" | "rangeEnd">;
 type Put = PutRequestInit & { readonly key: Uint8Array };
 
 /** Returns the range of the keys of all contenders for a lock or election. */

@@ -1,58 +1,48 @@
-/** Helpers shared by locks and elections: obtaining a lease, and waiting until older contenders are gone. */
-import { ErrContextCanceled, EtcdError, GrpcCode } from "../../proto/errors/index.js";
-import { EventType, type Event, type WatchResponse } from "../../proto/index.js";
-import type { ConcurrencyClient } from "./client.js";
-import { contendersOf, newestUpTo } from "./requests.js";
+/** The waiting loop of every lock and election: the server's, etcdctl's and the client library's. */
+import { createdAt, rangeOp, rangesOf } from "../../proto/index.js";
+import type { ResponseHeader, TxnRequestInit, TxnResponse } from "../../proto/index.js";
+import { newestUpTo, type KeyRange } from "./requests.js";
 
-/** TTL in seconds of the lease granted to a caller that does not supply one. */
-const sessionTtl = 60;
-
-/** A watch ended before the event that it was waiting for. */
-export class WatchEndedError extends EtcdError {
-  constructor(message: string) {
-    super(GrpcCode.Unknown, message);
-  }
+interface WaitOptions {
+  /** The contender's key. */
+  readonly key: Uint8Array;
+  /** The revision at which that key was created. */
+  readonly revision: number;
+  /** The ranges in which an older key blocks the contender. */
+  readonly conflicts: readonly KeyRange[];
+  /** Runs a read-only transaction. */
+  readonly read: (request: TxnRequestInit) => Promise<TxnResponse>;
+  /**
+   * Waits for the deletion of a key that exists at `revision`. It may resolve early, which only costs another read. If
+   * undefined, the contender does not wait.
+   */
+  readonly untilDeleted: ((key: Uint8Array, revision: number) => Promise<void>) | undefined;
 }
 
-/** Returns the caller's lease, or grants a new one if it is 0. The new lease is not kept alive. */
-export async function leaseOf(client: ConcurrencyClient, lease: bigint): Promise<bigint> {
-  return lease === 0n ? (await client.grantLease({ TTL: sessionTtl })).ID : lease;
-}
-
-/** Resolves when no contender is left whose key was created at or before `maxCreateRevision`. */
-export async function waitForOlder(
-  client: ConcurrencyClient,
-  name: Uint8Array,
-  maxCreateRevision: number,
-): Promise<void> {
-  for (;;) {
-    if (client.isCanceled) throw new ErrContextCanceled();
-    const { kvs, header } = await client.range(newestUpTo(contendersOf(name), maxCreateRevision));
-    const last = kvs[0];
-    if (last === undefined) return;
-    await waitForDelete(client, last.key, header?.revision ?? 0);
-  }
-}
-
-async function waitForDelete(client: ConcurrencyClient, key: Uint8Array, startRevision: number): Promise<void> {
-  for await (const response of client.watch({ key, startRevision })) {
-    const error = watchError(response);
-    if (error !== undefined) throw error;
-    if (response.events.some(isDelete)) return;
-  }
-  throw new WatchEndedError("lost watcher waiting for delete");
-}
-
-export function isDelete(event: Event): boolean {
-  return event.type === EventType.DELETE;
+interface Turn {
+  /** "lost" means that the contender's key was deleted. "blocked" is possible only without `untilDeleted`. */
+  readonly outcome: "acquired" | "blocked" | "lost";
+  /** The header of the read that showed the outcome. */
+  readonly header: ResponseHeader | undefined;
 }
 
 /**
- * Returns the error with which the member ended a watch, worded as in Go's client, or undefined if the watch continues.
+ * Waits for a revision at which the contender's key exists and no older conflicting key does. It watches only the
+ * newest of those, so a release wakes one waiter.
  */
-export function watchError({ canceled, compactRevision, cancelReason }: WatchResponse): EtcdError | undefined {
-  if (compactRevision !== 0) return new WatchEndedError("etcdserver: mvcc: required revision has been compacted");
-  if (!canceled) return undefined;
-  if (cancelReason !== "") return new WatchEndedError(cancelReason);
-  return new WatchEndedError("etcdserver: mvcc: required revision is a future revision");
+export async function awaitTurn({ key, revision, conflicts, read, untilDeleted }: WaitOptions): Promise<Turn> {
+  const request = {
+    compare: [createdAt(key, revision)],
+    success: conflicts.map((range) => rangeOp({ ...newestUpTo(range, revision - 1), keysOnly: true })),
+  };
+  for (;;) {
+    const response = await read(request);
+    const { header } = response;
+    if (!response.succeeded) return { outcome: "lost", header };
+    const older = rangesOf(response).flatMap(({ kvs }) => kvs);
+    const [predecessor] = older.sort((a, b) => b.createRevision - a.createRevision);
+    if (predecessor === undefined) return { outcome: "acquired", header };
+    if (untilDeleted === undefined) return { outcome: "blocked", header };
+    await untilDeleted(predecessor.key, header?.revision ?? 0);
+  }
 }

@@ -10,7 +10,7 @@ import {
 import type { Environment } from "../../platform/base/index.js";
 import { clientText, LeaseSession, Watch, type EtcdClient } from "../../client/index.js";
 import { badArguments, bytesOf, command, CommandError, ExitCode, intFlag, textOf, boolFlag } from "../cli/index.js";
-import { ErrMutexSessionExpired, EtcdError } from "../../proto/errors/index.js";
+import { ErrElectionSessionExpired, ErrMutexSessionExpired, EtcdError } from "../../proto/errors/index.js";
 import { emptyBytes, kvRpc, leaseRpc } from "../../proto/index.js";
 import type { Display } from "./display.js";
 import { formatRange, showKeys } from "./get.js";
@@ -24,7 +24,7 @@ function concurrencyClient(client: EtcdClient): ConcurrencyClient {
     isCanceled: false,
     range: (request) => client.invoke(kvRpc.Range, request),
     deleteRange: (request) => client.invoke(kvRpc.DeleteRange, request),
-    txn: (request) => client.invoke(kvRpc.Txn, request),
+    txn: (request, options) => client.invoke(kvRpc.Txn, request, options),
     grantLease: (request) => client.invoke(leaseRpc.LeaseGrant, request),
     watch: (request) => new Watch(client, request).responses(),
   };
@@ -47,13 +47,19 @@ async function acquire(etcd: EtcdClient, name: Uint8Array, value: Uint8Array, tt
   const lease = await LeaseSession.open(etcd, ttl);
   const key = contenderKey(name, lease.id);
   const release = (): Promise<unknown> => unlock(client, { key });
-  const elected = campaign(client, { name, lease: lease.id, value }).then(() => client.range({ key }));
+  const expired = (): CommandError => new CommandError(ExitCode.Error, ErrMutexSessionExpired.message);
+  const elected = campaign(client, { name, lease: lease.id, value }).then(
+    () => client.range({ key }),
+    (error: unknown) => {
+      throw error instanceof ErrElectionSessionExpired ? expired() : error;
+    },
+  );
   const own = await Promise.race([elected, stop]);
   if (own === "interrupted") {
     await release();
     throw new CommandError(ExitCode.Error, "context canceled");
   }
-  if (own.kvs.length === 0) throw new CommandError(ExitCode.Error, ErrMutexSessionExpired.message);
+  if (own.kvs.length === 0) throw expired();
   const hold: Holder["hold"] = async (display, { keyLost, leaseLost }) => {
     const response = await client.range({ key });
     if (response.kvs.length === 0) throw new CommandError(ExitCode.Error, keyLost);

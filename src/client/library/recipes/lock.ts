@@ -3,8 +3,8 @@
  * waits until no conflicting key with a lower create revision is left. It watches only the last of those, so a release
  * wakes one waiter. A contender for a semaphore waits until fewer keys than permits are ahead of it.
  */
-import { createdAt, kvRpc, rangeOp, rangesOf, type KeyValue } from "../../../proto/index.js";
-import { newestUpTo, putIfCreatedAt } from "../../concurrency/index.js";
+import { kvRpc } from "../../../proto/index.js";
+import { awaitTurn, putIfCreatedAt } from "../../concurrency/index.js";
 import type { CallOptions } from "../api/common.js";
 import type { Leadership } from "../api/coordination.js";
 import { text } from "../codecs.js";
@@ -12,7 +12,6 @@ import type { Context } from "../context.js";
 import { SessionLostError } from "../errors.js";
 import { follow, untilDeleted, wholeKeyspace } from "../follow.js";
 import { persistently } from "../persistently.js";
-import { revisionOf } from "../rpc.js";
 import type { Scope, Span } from "../scope.js";
 import { SessionKey } from "./session-key.js";
 import type { SessionLease } from "./session-lease.js";
@@ -53,11 +52,15 @@ export class HeldLock implements Leadership {
     const lock = new HeldLock(context, new SessionKey(context, lease, queue.prefix + (isShared ? readerPrefix : "")));
     const isAcquired = await lock.#own.createAndWait(encoded, request.signal, async (signal) => {
       if (permits > 1) return lock.#awaitPermit(queue.range(), permits, signal);
-      for (;;) {
-        const { last, revision } = await persistently(signal, () => lock.#findPredecessor(conflicts, signal));
-        if (last === undefined || mode === "try") return last === undefined;
-        await untilDeleted(context, last.key, revision, signal);
-      }
+      const { outcome } = await awaitTurn({
+        key: lock.#own.bytes,
+        revision: lock.fence,
+        conflicts,
+        read: (txn) => persistently(signal, () => context.rpc.call(kvRpc.Txn, txn, { signal }, "repeatable")),
+        untilDeleted: mode === "try" ? undefined : (key, revision) => untilDeleted(context, key, revision, signal),
+      });
+      if (outcome === "lost") throw lock.#lost();
+      return outcome === "acquired";
     });
     if (isAcquired) return lock;
     await lock.close();
@@ -98,19 +101,6 @@ export class HeldLock implements Leadership {
       if (keys.size <= permits) break;
     }
     return true;
-  }
-
-  /** Finds the last conflicting key ahead of this one, at a revision at which this one still exists. */
-  async #findPredecessor(
-    conflicts: readonly Span[],
-    signal: AbortSignal,
-  ): Promise<{ last: KeyValue | undefined; revision: number }> {
-    const success = conflicts.map((span) => rangeOp({ ...newestUpTo(span, this.fence - 1), keysOnly: true }));
-    const compare = [createdAt(this.#own.bytes, this.fence)];
-    const response = await this.#context.rpc.call(kvRpc.Txn, { compare, success }, { signal }, "repeatable");
-    if (!response.succeeded) throw this.#lost();
-    const found = rangesOf(response).flatMap(({ kvs }) => kvs);
-    return { last: found.sort((a, b) => b.createRevision - a.createRevision)[0], revision: revisionOf(response) };
   }
 
   #lost(): SessionLostError {
