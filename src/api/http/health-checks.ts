@@ -40,30 +40,93 @@ export interface HealthChecksOptions {
 
 export const storageCheck = "storage_progress";
 export const withdrawalCheck = "in_service";
-/** /readyz lists these etcd-ts extensions only while they fail, so that a healthy member's output is etcd's. */
-const extensionChecks = [storageCheck, withdrawalCheck];
 
 /** A health check. Returns the reason for a failure, or undefined on success. */
 type Check = (request: HttpRequest) => Promise<string | undefined> | string | undefined;
+type NamedCheck = readonly [name: string, check: Check];
+
+/** The checks of one endpoint, by name, in output order. */
+interface Probe {
+  readonly type: "livez" | "readyz";
+  readonly checks: Readonly<Record<string, Check>>;
+  /**
+   * etcd-ts extensions. They are listed only while they fail, so that a healthy member's output is etcd's. They then
+   * replace `checks`, whose reads might never return.
+   */
+  readonly preconditions?: Readonly<Record<string, () => string | undefined>>;
+}
 
 /** Returns the handlers by path. */
 export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<string, Handler> {
   const { state } = options;
-  const reads = {
-    serializable_read: readCheck(options, true),
-    linearizable_read: readCheck(options, false),
-  };
-  const ready = {
-    data_corruption: () => corruptionOf(state()),
-    ...reads,
-    non_learner: () => (state().isLearner ? "not supported for learner" : undefined),
-    [storageCheck]: () => state().storageStall,
-    [withdrawalCheck]: () => withdrawalOf(state()),
-  };
-  return new Map([
-    ...new CheckGroup("livez", { serializable_read: reads.serializable_read }, options).handlers(),
-    ...new CheckGroup("readyz", ready, options).handlers(),
-  ]);
+  const live = { serializable_read: readCheck(options, true) };
+  const probes: Probe[] = [
+    { type: "livez", checks: live },
+    {
+      type: "readyz",
+      checks: {
+        data_corruption: () => corruptionOf(state()),
+        ...live,
+        linearizable_read: readCheck(options, false),
+        non_learner: () => (state().isLearner ? "not supported for learner" : undefined),
+      },
+      preconditions: { [storageCheck]: () => state().storageStall, [withdrawalCheck]: () => withdrawalOf(state()) },
+    },
+  ];
+  const handlers = new Map<string, Handler>();
+  for (const probe of probes) {
+    const { type, checks, preconditions } = probe;
+    const route = (path: string, select: (query: URLSearchParams) => NamedCheck[]): void =>
+      void handlers.set(path, (request) => respond(options, request, { path, type, select }));
+    route(`/${type}`, (query) => selectChecks(options, probe, query.getAll("exclude")));
+    for (const entry of Object.entries({ ...checks, ...preconditions })) route(`/${type}/${entry[0]}`, () => [entry]);
+  }
+  return handlers;
+}
+
+/** Returns the checks that a request for the whole probe reports. */
+function selectChecks({ logger, record }: HealthChecksOptions, probe: Probe, excluded: string[]): NamedCheck[] {
+  const { type, checks, preconditions = {} } = probe;
+  const known = ["", ...Object.keys({ ...checks, ...preconditions })];
+  const unknown = [...new Set(excluded)].filter((name) => !known.includes(name)).map((name) => quoteText(name));
+  if (unknown.length > 0)
+    logger.warn("some health checks cannot be excluded", { "missing-health-checks": unknown.join(",") });
+  const failing: NamedCheck[] = [];
+  for (const [name, check] of Object.entries(preconditions)) {
+    if (excluded.includes(name)) continue;
+    const reason = check();
+    if (reason === undefined) record({ kind: "unlisted", type, name });
+    else failing.push([name, () => reason]);
+  }
+  return failing.length > 0 ? failing : Object.entries(checks).filter(([name]) => !excluded.includes(name));
+}
+
+async function respond(
+  { logger, record }: HealthChecksOptions,
+  request: HttpRequest,
+  { path, type, select }: { path: string; type: string; select: (query: URLSearchParams) => NamedCheck[] },
+): Promise<HttpResponse> {
+  if (request.method !== "GET") {
+    logger.warn("Health request error", { path, "status-code": 405 });
+    return methodNotAllowed();
+  }
+  const query = new URLSearchParams(request.query);
+  let report = "";
+  let status = 200;
+  for (const [name, check] of select(query)) {
+    const reason = await check(request);
+    record({ kind: "check", type, name, passed: reason === undefined });
+    report += reason === undefined ? `[+]${name} ok\n` : `[-]${name} failed: ${reason}\n`;
+    if (reason !== undefined) status = 503;
+  }
+  const fields = { path, reason: report, "status-code": status };
+  if (status !== 200) {
+    logger.error("Health check error", fields);
+    return plainError(status, report);
+  }
+  logger.debug("Health check OK", fields);
+  const body = `${query.has("verbose") ? report : ""}ok\n`;
+  return { status, headers: [textType, ["X-Content-Type-Options", "nosniff"]], body };
 }
 
 function corruptionOf({ alarms, isDiverged }: ServerState): string | undefined {
@@ -87,88 +150,4 @@ function readCheck({ read, state }: HealthChecksOptions, isSerializable: boolean
       return toStatus(error).message;
     }
   };
-}
-
-/** The checks of one endpoint, /livez or /readyz. */
-class CheckGroup {
-  readonly #type: string;
-  readonly #checks: Readonly<Record<string, Check>>;
-  readonly #logger: Logger;
-  readonly #record: HealthChecksOptions["record"];
-
-  constructor(type: string, checks: Readonly<Record<string, Check>>, { logger, record }: HealthChecksOptions) {
-    this.#type = type;
-    this.#checks = checks;
-    this.#logger = logger;
-    this.#record = record;
-  }
-
-  handlers(): [string, Handler][] {
-    const names = Object.keys(this.#checks);
-    const all: Handler = (request) => this.#respond(request, `/${this.#type}`, this.#toRun(request));
-    const single = names.map((name): [string, Handler] => {
-      const path = `/${this.#type}/${name}`;
-      return [path, (request) => this.#respond(request, path, [name])];
-    });
-    return [[`/${this.#type}`, all], ...single];
-  }
-
-  /**
-   * Returns the checks to run. While extension checks fail, only they run, because the reads of the others
-   * might never return.
-   */
-  #toRun(request: HttpRequest): string[] {
-    const wanted = this.#wanted(request);
-    const failing: string[] = [];
-    for (const name of extensionChecks) {
-      if (!wanted.includes(name)) continue;
-      if (this.#checks[name]!(request) !== undefined) failing.push(name);
-      else this.#record({ kind: "unlisted", type: this.#type, name });
-    }
-    return failing.length > 0 ? failing : wanted.filter((name) => !extensionChecks.includes(name));
-  }
-
-  /** Returns the checks that the request does not exclude. */
-  #wanted(request: HttpRequest): string[] {
-    const excluded = new Set(new URLSearchParams(request.query).getAll("exclude").filter((name) => name !== ""));
-    const wanted = Object.keys(this.#checks).filter((name) => !excluded.delete(name));
-    if (excluded.size > 0 && request.method === "GET") {
-      this.#logger.warn("some health checks cannot be excluded", {
-        "missing-health-checks": [...excluded].map(quoteText).join(","),
-      });
-    }
-    return wanted;
-  }
-
-  async #respond(request: HttpRequest, path: string, names: readonly string[]): Promise<HttpResponse> {
-    if (request.method !== "GET") {
-      this.#logger.warn("Health request error", { path, "status-code": 405 });
-      return methodNotAllowed();
-    }
-    const { reason, isHealthy } = await this.#run(request, names);
-    if (!isHealthy) {
-      this.#logger.error("Health check error", { path, reason, "status-code": 503 });
-      return plainError(503, reason);
-    }
-    this.#logger.debug("Health check OK", { path, reason, "status-code": 200 });
-    const isVerbose = new URLSearchParams(request.query).has("verbose");
-    const headers = [textType, ["X-Content-Type-Options", "nosniff"]] as const;
-    return { status: 200, headers, body: `${isVerbose ? reason : ""}ok\n` };
-  }
-
-  /** Runs the checks one after another. */
-  async #run(request: HttpRequest, names: readonly string[]): Promise<{ reason: string; isHealthy: boolean }> {
-    let reason = "";
-    let isHealthy = true;
-    for (const name of names) {
-      const failure = await this.#checks[name]!(request);
-      this.#record({ kind: "check", type: this.#type, name, passed: failure === undefined });
-      if (failure === undefined) reason += `[+]${name} ok\n`;
-      else {
-        reason += `[-]${name} failed: ${failure}\n`;
-        isHealthy = false;
-      }
-    }
-    return { reason, isHealthy };
-  }
 }

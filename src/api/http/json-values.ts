@@ -3,8 +3,6 @@
  * etcd.
  */
 
-/** Maximum number of digits in a 64-bit integer. */
-const digitsMax = 20;
 const goSpace = "[\\t-\\r \\u0085\\u00a0\\u1680\\u2000-\\u200a\\u2028\\u2029\\u202f\\u205f\\u3000]";
 const spaceAround = new RegExp(`^${goSpace}|${goSpace}$`);
 const numberParts = /^(-?)(0|[1-9][0-9]*)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]*))?(?![-+._a-zA-Z0-9])/;
@@ -18,45 +16,27 @@ const bounds = {
 } as const;
 export type IntegerType = keyof typeof bounds;
 
+/** Number of digits in the largest integer. etcd also rejects any exponent above it, even if the value would fit. */
+const digitsMax = 20;
+
 /** Parses a JSON number such as `1` or `1.50e2`. Returns undefined unless it is an integer within the type's range. */
 export function integerOf(text: string, type: IntegerType): bigint | undefined {
   const match = numberParts.exec(text);
-  if (!match || (match[4] === "" && match[0].length === text.length)) return undefined;
-  const digits = integerDigits(match[2]!, withoutTrailingZeros(match[3] ?? ""), match[4]);
-  if (digits === undefined) return undefined;
-  const value = BigInt(match[1]! + digits);
-  const [lowest, highest] = bounds[type];
-  return value < lowest || value > highest ? undefined : value;
-}
-
-/** The pattern `/0+$/` would take quadratic time on a long run of zeros that another digit follows. */
-function withoutTrailingZeros(digits: string): string {
-  let end = digits.length;
-  while (digits[end - 1] === "0") end--;
-  return digits.slice(0, end);
-}
-
-/**
- * Returns a number's digits after applying its exponent, or undefined if it is not an integer or has too many digits.
- */
-function integerDigits(whole: string, fraction: string, exponent: string | undefined): string | undefined {
-  const integer = whole === "0" ? "" : whole;
-  if (integer === "" && fraction === "") return "0";
-  const power = exponent === undefined || exponent === "" ? 0 : exponentOf(exponent);
-  if (power === undefined) return undefined;
-  if (power >= 0) {
-    if (fraction.length > power || integer.length + power > digitsMax) return undefined;
-    return integer + fraction + "0".repeat(power - fraction.length);
-  }
-  const kept = integer.length + power;
-  if (fraction !== "" || kept < 0 || /[^0]/.test(integer.slice(kept))) return undefined;
-  return kept === 0 ? undefined : integer.slice(0, kept);
-}
-
-function exponentOf(text: string): number | undefined {
-  if (!/^[+-]?[0-9]+$/.test(text)) return undefined;
-  const value = Number(text);
-  return value < -(2 ** 31) || value > 2 ** 31 - 1 ? undefined : value;
+  // A bare "e" is an error only at the end of the text.
+  if (match === null || (match[4] === "" && match[0] === text)) return undefined;
+  const [, sign = "", whole = "", fraction = "", exponentText = ""] = match;
+  const digits = whole + fraction;
+  const start = digits.search(/[1-9]/);
+  if (start === -1) return 0n;
+  // An exponent that is only a sign is NaN.
+  const exponent = Number(exponentText);
+  if (!(exponent <= digitsMax)) return undefined;
+  const point = whole.length + exponent;
+  const length = point - start;
+  if (length < 1 || length > digitsMax || /[1-9]/.test(digits.slice(point))) return undefined;
+  const value = BigInt(sign + digits.slice(start, point).padEnd(length, "0"));
+  const [min, max] = bounds[type];
+  return value >= min && value <= max ? value : undefined;
 }
 
 /** Parses an integer given as a JSON string. The string must start with a number and have no surrounding whitespace. */

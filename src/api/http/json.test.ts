@@ -85,6 +85,26 @@ test("integers", () => {
   assert.equal(integerOfString("1,2", "int64"), 1n);
 });
 
+test("integers: exponents are exact, and limited as in etcd", () => {
+  const accepted = {
+    "1E+2": 100n,
+    "20e-1": 2n,
+    "0.5e1": 5n,
+    "100000000000000000000e-19": 10n,
+    "123456789012345678.9e1": 1234567890123456789n,
+    "1e19": 10n ** 19n,
+    "0.01e20": 10n ** 18n,
+    "1e,": 1n,
+    "0.0e99": 0n,
+    "0e-9999999999": 0n,
+    "0e+": 0n,
+  };
+  for (const [text, value] of Object.entries(accepted)) assert.equal(integerOf(text, "uint64"), value, text);
+  for (const text of "1e-1 10.5e-1 1e20 1e400 1e9999999999 0.001e21 -1 01 1. .5 +1 1e 0e 1e+".split(" "))
+    assert.equal(integerOf(text, "uint64"), undefined, text);
+  assert.equal(integerOf(`1${"0".repeat(1e6)}e-1000000`, "int32"), 1n);
+});
+
 test("responses: uses declared names, omits zeros, prints empty submessages and a space after commas", () => {
   const kvs = [{ key: Buffer.from("a"), modRevision: 2 }, { value: Buffer.from([255]) }];
   const range = encodeRangeResponse({ header: { clusterId: 2n ** 63n, revision: 2 }, kvs, count: 2 });
