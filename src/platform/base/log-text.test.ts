@@ -1,7 +1,7 @@
-/** Tests that timestamps have the format of etcd's log output. */
+/** Tests that timestamps and sizes have the format of etcd's log output. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { clockText } from "./log-text.js";
+import { bytesText, clockText } from "./log-text.js";
 
 const zone = process.env["TZ"];
 after(() => {
@@ -22,4 +22,27 @@ test("formats local time with microseconds and the UTC offset", () => {
     process.env["TZ"] = name;
     assert.equal(clockText(milliseconds), text, name);
   }
+});
+
+test("rounds byte counts as etcd's tables do", () => {
+  for (const [bytes, text] of [
+    [-5000, "-5000 B"],
+    [0, "0 B"],
+    [9, "9 B"],
+    [999, "999 B"],
+    [1000, "1.0 kB"],
+    [1050, "1.1 kB"],
+    [9949, "9.9 kB"],
+    [9950, "10 kB"],
+    [10_549, "10 kB"],
+    [10_550, "11 kB"],
+    [11_449, "11 kB"],
+    [11_450, "12 kB"],
+    [20_480, "20 kB"],
+    [999_999, "1000 kB"],
+    [2 ** 31, "2.1 GB"],
+    [1e15 - 1, "1000 TB"],
+    [1e18, "1000 PB"],
+  ] as const)
+    assert.equal(bytesText(bytes), text);
 });

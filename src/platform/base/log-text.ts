@@ -51,18 +51,14 @@ export function durationText(ms: number): string {
   return minutes > 0 ? `${minutes}m${seconds}` : seconds;
 }
 
-const units = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
+const byteUnits = ["B", "kB", "MB", "GB", "TB", "PB"];
 
-/** Rounds as Go's fmt package does: 20.5 to 20, and 21.5 to 22. */
-function halfToEven(value: number): number {
-  const whole = Math.floor(value);
-  return value - whole === 0.5 ? whole + (whole % 2) : Math.round(value);
-}
-
-/** Formats a byte count as the go-humanize package does: SI units, with one decimal place below ten. */
+/** Formats a byte count in SI units, with one decimal place below ten. */
 export function bytesText(bytes: number): string {
-  if (bytes < 10) return `${bytes} B`;
-  const unit = Math.min(units.length - 1, Math.floor(Math.log(bytes) / Math.log(1000)));
-  const value = Math.floor((bytes / 1000 ** unit) * 10 + 0.5) / 10;
-  return `${value < 10 ? value.toFixed(1) : halfToEven(value)} ${units[unit]!}`;
+  const power = byteUnits.findLastIndex((_, index) => bytes >= 1000 ** index);
+  if (power < 1) return `${Math.round(bytes)} B`;
+  const tenths = Math.round(bytes / (1000 ** power / 10));
+  // To match etcd's tables, a whole number is rounded from the tenths, with ties going to the even neighbor.
+  const shown = tenths < 100 ? (tenths / 10).toFixed(1) : Math.round(tenths / 10) - (tenths % 20 === 5 ? 1 : 0);
+  return `${shown} ${byteUnits[power]!}`;
 }

@@ -4,7 +4,7 @@
  */
 import { createRequire } from "node:module";
 import type * as Yaml from "yaml";
-import { parseGoInteger } from "../base/index.js";
+import { parseGoInteger, runeLength } from "../base/index.js";
 
 /** The input is not valid YAML. The message is go-yaml's, without its "yaml: " prefix. */
 export class YamlError extends Error {
@@ -71,52 +71,48 @@ function numberOrString(text: string): bigint | number | string {
   return Number.isInteger(number) ? BigInt(number) : number;
 }
 
-/** A decoded character and its encoded length in bytes. */
-type Decoded = readonly [codePoint: number, width: number];
+/** The text before the first encoding error, and that error's message if there is one. */
+type Decoded = readonly [text: string, defect?: string | undefined];
 
-/** Decodes UTF-8 or UTF-16. Throws YamlError with go-yaml's message at the first invalid character. */
+/** Matches a character outside YAML's printable set. */
+const unprintable = /[^\t\n\r\x20-\x7e\x85\xa0-\ufffd\u{10000}-\u{10ffff}]/u;
+
+/** Returns the text of a file. Throws YamlError for its earliest defect. */
 function decode(bytes: Uint8Array): string {
-  const data = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const byteOrderMark = bytes.length < 2 ? 0 : data.getUint16(0);
-  const isUtf16 = byteOrderMark === 0xfeff || byteOrderMark === 0xfffe;
-  const characters: string[] = [];
-  for (let at = isUtf16 ? 2 : 0; at < bytes.length;) {
-    const [codePoint, width] = isUtf16 ? utf16At(data, at, byteOrderMark === 0xfffe) : utf8At(bytes, at);
-    const character = String.fromCodePoint(codePoint);
-    if (!/[\t\n\r\x20-\x7e\x85\xa0-\ufffd\u{10000}-\u{10ffff}]/u.test(character))
-      throw new YamlError("control characters are not allowed");
-    characters.push(character);
-    at += width;
-  }
-  return characters.join("");
+  const file = Buffer.from(bytes);
+  const mark = file.toString("hex", 0, 2);
+  const [text, defect] = mark === "fffe" || mark === "feff" ? decodeUtf16(file) : decodeUtf8(file);
+  if (unprintable.test(text)) throw new YamlError("control characters are not allowed");
+  if (defect !== undefined) throw new YamlError(defect);
+  return text;
 }
 
-function utf16At(data: DataView, at: number, isLittleEndian: boolean): Decoded {
-  if (at + 2 > data.byteLength) throw new YamlError("incomplete UTF-16 character");
-  const unit = data.getUint16(at, isLittleEndian);
-  if (unit >> 10 === 0x37) throw new YamlError("unexpected low surrogate area");
-  if (unit >> 10 !== 0x36) return [unit, 2];
-  if (at + 4 > data.byteLength) throw new YamlError("incomplete UTF-16 surrogate pair");
-  const low = data.getUint16(at + 2, isLittleEndian);
-  if (low >> 10 !== 0x37) throw new YamlError("expected low surrogate area");
-  return [0x10000 + ((unit & 0x3ff) << 10) + (low & 0x3ff), 4];
+/** Decodes a file that starts with a byte order mark. May modify `file`. */
+function decodeUtf16(file: Buffer): Decoded {
+  const isOdd = file.length % 2 === 1;
+  const units = file.subarray(2, isOdd ? -1 : undefined);
+  const text = (file[0] === 0xfe ? units.swap16() : units).toString("utf16le");
+  const unpaired = text.search(/\p{Surrogate}/u);
+  if (unpaired === -1) return [text, isOdd ? "incomplete UTF-16 character" : undefined];
+  const before = text.slice(0, unpaired);
+  if (text.charCodeAt(unpaired) >= 0xdc00) return [before, "unexpected low surrogate area"];
+  return [before, unpaired === text.length - 1 ? "incomplete UTF-16 surrogate pair" : "expected low surrogate area"];
 }
 
-/** The smallest code point of each UTF-8 sequence length, for detecting overlong encodings. */
-const codePointMinByWidth = [0, 0, 0x80, 0x800, 0x10000] as const;
+function decodeUtf8(file: Buffer): Decoded {
+  let end = 0;
+  while (end < file.length && runeLength(file, end) > 0) end += runeLength(file, end);
+  return [file.toString("utf8", 0, end), end < file.length ? utf8Defect(file.subarray(end)) : undefined];
+}
 
-function utf8At(bytes: Uint8Array, at: number): Decoded {
-  const lead = bytes[at]!;
-  if (lead < 0x80) return [lead, 1];
-  const width = lead >> 5 === 0b110 ? 2 : lead >> 4 === 0b1110 ? 3 : lead >> 3 === 0b11110 ? 4 : 0;
-  if (width === 0) throw new YamlError("invalid leading UTF-8 octet");
-  if (at + width > bytes.length) throw new YamlError("incomplete UTF-8 octet sequence");
-  let codePoint = lead & (0x7f >> width);
-  for (const octet of bytes.subarray(at + 1, at + width)) {
-    if (octet >> 6 !== 0b10) throw new YamlError("invalid trailing UTF-8 octet");
-    codePoint = (codePoint << 6) | (octet & 0x3f);
-  }
-  if (codePoint < codePointMinByWidth[width]!) throw new YamlError("invalid length of a UTF-8 sequence");
-  if (codePoint >> 11 === 0x1b || codePoint > 0x10ffff) throw new YamlError("invalid Unicode character");
-  return [codePoint, width];
+/** Returns why `bytes` do not start with a UTF-8 character. */
+function utf8Defect(bytes: Buffer): string {
+  const first = bytes[0]!;
+  // The number of leading one bits announces the length.
+  const length = Math.clz32(~(first << 24));
+  if (length < 2 || length > 4) return "invalid leading UTF-8 octet";
+  if (bytes.length < length) return "incomplete UTF-8 octet sequence";
+  if (bytes.subarray(1, length).some((byte) => byte >> 6 !== 0b10)) return "invalid trailing UTF-8 octet";
+  // The sequence has the right shape, so its value is wrong, and the first byte tells in which way.
+  return first === 0xed || first >= 0xf4 ? "invalid Unicode character" : "invalid length of a UTF-8 sequence";
 }
