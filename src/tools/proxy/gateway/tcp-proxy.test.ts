@@ -73,7 +73,7 @@ test("skips an unreachable endpoint until it accepts connections again", async (
   const activated = new Promise<void>((resolve) => (wake = () => lines.at(-1) === "activated" && resolve()));
   gone.listen(remote.port, remote.host);
   await activated;
-  assert.deepEqual([await roundTrip(proxy, "1"), await roundTrip(proxy, "2")].toSorted(), ["b1", "back"].toSorted());
+  assert.deepEqual([await roundTrip(proxy, "1"), await roundTrip(proxy, "1")].toSorted(), ["b1", "back"]);
 });
 
 test("closes the client's connection when no endpoint is reachable", async () => {
@@ -84,10 +84,29 @@ test("closes the client's connection when no endpoint is reachable", async () =>
   assert.equal(await roundTrip(proxy, "").catch(() => "reset"), "");
 });
 
-test("picks among the records of the lowest priority in proportion to their weights", () => {
-  const record = (port: number, priority: number, weight: number): Remote => ({ host: "h", port, priority, weight });
-  const records = [record(1, 10, 3), record(2, 10, 1), record(3, 10, 0), record(4, 20, 9)];
-  const proxy = new TcpProxy(records, 0, silentLogger);
-  const picked = (...randomValues: number[]): number => proxy.pick(() => randomValues.shift()!)!.port;
-  assert.deepEqual([picked(0.5, 0), picked(0.5, 0.74), picked(0.5, 0.76), picked(0.001)], [1, 1, 2, 3]);
+test("shares connections by weight among the endpoints of the best priority", () => {
+  const remotes = [
+    { host, port: 1, priority: 20, weight: 9 },
+    { host, port: 2, priority: 10, weight: 3 },
+    { host, port: 3, priority: 10, weight: 1 },
+    { host, port: 4, priority: 10, weight: 0 },
+  ];
+  const proxy = new TcpProxy(remotes, 60_000, silentLogger);
+  const picks = Array.from({ length: 4010 }, () => proxy.pick());
+  assert.deepEqual(
+    remotes.map((remote) => picks.filter((picked) => picked === remote).length),
+    [0, 3000, 1000, 10],
+  );
+});
+
+test("falls back to the next priority when no endpoint of the best one is reachable", async () => {
+  const remotes = [
+    { ...(await echo("c")), priority: 30 },
+    { ...(await echo("b")), priority: 20 },
+  ];
+  const gone = createServer();
+  remotes.push({ ...(await listening(gone)), priority: 10, weight: 5 });
+  const proxy = await startProxy(new TcpProxy(remotes, 60_000, silentLogger));
+  gone.close();
+  assert.deepEqual([await roundTrip(proxy, "1"), await roundTrip(proxy, "2")], ["b1", "b2"]);
 });

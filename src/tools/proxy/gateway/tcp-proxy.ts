@@ -12,13 +12,13 @@ export interface Remote {
   readonly port: number;
   /** Priority from the SRV record. Lower values are preferred. */
   readonly priority: number;
-  /** Relative probability of being picked among endpoints of the same priority. */
+  /** Relative share of the connections among endpoints of the same priority. */
   readonly weight: number;
 }
 
 const defaultRetryMs = 5 * 60_000;
-/** Probability of picking a record of weight 0 when others have weights. RFC 2782 asks for "a very small chance". */
-const unweightedShare = 0.01;
+/** Stands in for weight 0, to which RFC 2782 gives a very small share. */
+const weightMin = 0.01;
 
 export function addressOf({ host, port }: Pick<Remote, "host" | "port">): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
@@ -27,9 +27,10 @@ export function addressOf({ host, port }: Pick<Remote, "host" | "port">): string
 export class TcpProxy {
   readonly #remotes: readonly Remote[];
   readonly #inactive = new Set<Remote>();
+  /** How often each endpoint was picked. Reset when one is reactivated, or it would get every connection for a while. */
+  readonly #picks = new Map<Remote, number>();
   readonly #retryMs: number;
   readonly #logger: Logger;
-  #roundRobinIndex = 0;
 
   /** `retryMs` is the interval at which failed endpoints are retried. */
   constructor(remotes: readonly Remote[], retryMs: number, logger: Logger) {
@@ -46,17 +47,16 @@ export class TcpProxy {
     server.once("close", () => clearInterval(timer));
   }
 
-  /** Picks the next endpoint. Returns undefined if all are inactive. */
-  pick(random: () => number = Math.random): Remote | undefined {
+  /**
+   * Picks, among the active endpoints of the best priority, the one with the fewest connections for its weight. Ties go
+   * to the first. Returns undefined if all are inactive.
+   */
+  pick(): Remote | undefined {
     const active = this.#remotes.filter((remote) => !this.#inactive.has(remote));
-    const priority = Math.min(...active.map((remote) => remote.priority));
-    const best = active.filter((remote) => remote.priority === priority);
-    const weighted = best.filter(({ weight }) => weight > 0);
-    const unweighted = best.filter(({ weight }) => weight === 0);
-    if (weighted.length === 0 || (unweighted.length > 0 && random() < unweightedShare))
-      return unweighted[this.#roundRobinIndex++ % unweighted.length];
-    let chosen = random() * weighted.reduce((sum, { weight }) => sum + weight, 0);
-    return weighted.find(({ weight }) => (chosen -= weight) < 0);
+    const loadAfter = (remote: Remote): number => ((this.#picks.get(remote) ?? 0) + 1) / (remote.weight || weightMin);
+    const [best] = active.sort((a, b) => a.priority - b.priority || loadAfter(a) - loadAfter(b));
+    if (best !== undefined) this.#picks.set(best, (this.#picks.get(best) ?? 0) + 1);
+    return best;
   }
 
   async #connect(client: Socket): Promise<void> {
@@ -79,6 +79,7 @@ export class TcpProxy {
         (socket) => {
           socket.destroy();
           this.#inactive.delete(remote);
+          this.#picks.clear();
           this.#logger.info("activated", { address: addressOf(remote) });
         },
         (error: unknown) =>

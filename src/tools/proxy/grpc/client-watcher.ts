@@ -13,39 +13,35 @@ export class ClientWatcher {
   readonly id: bigint;
   readonly request: WatchCreateRequest;
   readonly owner: WatcherOwner;
-  /**
-   * First revision whose events have not been delivered yet. 0 means "from now", until the first response gives the
-   * revision.
-   */
-  nextRevision: number;
+  /** The client has, or does not want, all events before this revision. */
+  #nextRevision: number;
 
   constructor(id: bigint, request: WatchCreateRequest, owner: WatcherOwner) {
     this.id = id;
     this.request = request;
     this.owner = owner;
-    this.nextRevision = request.startRevision;
+    this.#nextRevision = request.startRevision;
   }
 
-  /** Handles a response of the shared watch, skipping events that this watcher has already received. */
-  handleResponse(response: WatchResponse): void {
-    const { header, created, canceled, compactRevision } = response;
-    const isStateChange = created || canceled || compactRevision !== 0;
-    if (response.events.length === 0 && !isStateChange && !this.request.progressNotify) return;
-    if (this.nextRevision === 0) this.nextRevision = (header?.revision ?? 0) + 1;
-    const events = response.events.filter((event) => this.#wants(event)).map((event) => this.#stripPrevKv(event));
-    // All events of a revision arrive in the same response.
-    const last = response.events.at(-1)?.kv?.modRevision ?? 0;
-    this.nextRevision = Math.max(this.nextRevision, last + 1);
-    if (events.length === 0 && response.events.length > 0 && !isStateChange) return;
+  /**
+   * Sends the client its part of an upstream response, after which that watch continues at `nextRevision`. The upstream
+   * watch may be at an earlier revision than this watcher.
+   */
+  deliver(response: WatchResponse, nextRevision: number): void {
+    const { prevKv, progressNotify } = this.request;
+    const wanted = response.events.filter((event) => this.#wants(event));
+    const isProgress = response.events.length === 0 && (response.header?.revision ?? 0) + 1 >= this.#nextRevision;
+    this.#nextRevision = Math.max(this.#nextRevision, nextRevision);
+    if (!(wanted.length > 0 || response.created || isLast(response) || (isProgress && progressNotify))) return;
+    const events = prevKv ? wanted : wanted.map((event) => ({ ...event, prevKv: undefined }));
     this.owner.respond({ ...response, watchId: this.id, events });
   }
 
   #wants({ type, kv }: Event): boolean {
-    const unwanted = type === EventType.PUT ? FilterType.NOPUT : FilterType.NODELETE;
-    return (kv?.modRevision ?? 0) >= this.nextRevision && !this.request.filters.includes(unwanted);
-  }
-
-  #stripPrevKv(event: Event): Event {
-    return this.request.prevKv ? event : { ...event, prevKv: undefined };
+    const filter = type === EventType.DELETE ? FilterType.NODELETE : FilterType.NOPUT;
+    return (kv?.modRevision ?? 0) >= this.#nextRevision && !this.request.filters.includes(filter);
   }
 }
+
+/** Returns whether a response ends its watch. */
+export const isLast = ({ canceled, compactRevision }: WatchResponse): boolean => canceled || compactRevision !== 0;

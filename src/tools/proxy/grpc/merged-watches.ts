@@ -1,14 +1,13 @@
 /**
- * Coalesces the watches of many clients on the same keys into few upstream watches.
- *
- * Invariant: a watcher joins an upstream watch only if that watch has not yet delivered any event that the watcher
- * needs. The watcher itself skips events that it has already received (client-watcher.ts).
+ * Serves many clients' watches from few upstream watches, called feeds. Each watcher starts on a feed of its own, so the
+ * cluster authorizes it, dates its creation and sends its history. It moves to the topic's shared feed as soon as that
+ * loses no event.
+ * Invariants: an open feed has at least one watcher, and has yet to send every event that its watchers still need.
  */
-import { Watch, type EtcdClient } from "../../../client/index.js";
+import type { Watch } from "../../../client/index.js";
 import { registry } from "../../../platform/metrics/index.js";
-import { newWatchResponse } from "../../../proto/index.js";
-import type { ResponseHeader, WatchResponse } from "../../../proto/index.js";
-import type { ClientWatcher } from "./client-watcher.js";
+import type { WatchCreateRequestInit } from "../../../proto/index.js";
+import { isLast, type ClientWatcher } from "./client-watcher.js";
 import type { Namespace } from "./namespace.js";
 
 /**
@@ -20,123 +19,101 @@ interface WatchIdentity {
   readonly needsLeader: boolean;
 }
 
-/** A watch that already has this many clients is not coalesced into another one. */
-const coalesceClientsMax = 5;
+type UpstreamWatch = Pick<Watch, "responses" | "nextRevision" | "cancel">;
+type OpenWatch = (request: WatchCreateRequestInit, identity: WatchIdentity) => UpstreamWatch;
 
-class MergedWatch {
-  /** Identifies the key range and the `WatchIdentity`. Only watches with the same group key can be shared. */
-  readonly groupKey: string;
-  readonly watch: Watch;
-  readonly receivers = new Set<ClientWatcher>();
-  /** Header of the latest response. Undefined until the cluster has confirmed the watch's creation. */
-  header: ResponseHeader | undefined;
-  /** All events before this revision have been delivered. */
+interface Feed {
+  /** The key range and the identity. Only feeds with the same topic can be merged. */
+  readonly topic: string;
+  readonly watch: UpstreamWatch;
+  readonly watchers: Set<ClientWatcher>;
+  /** All earlier events have reached the watchers. The watch's own value is ahead while a response is being yielded. */
   nextRevision: number;
-
-  constructor(groupKey: string, watch: Watch, startRevision: number) {
-    this.groupKey = groupKey;
-    this.watch = watch;
-    this.nextRevision = startRevision;
-  }
-
-  /** Whether the watch is synced, that is, delivers live events rather than history. */
-  get isSynced(): boolean {
-    return this.header !== undefined && this.nextRevision > this.header.revision;
-  }
-
-  /** Returns whether the watcher can join now without missing events or waiting for history that it does not need. */
-  canServe({ nextRevision }: ClientWatcher): boolean {
-    if (this.header === undefined) return this.nextRevision === nextRevision;
-    return this.isSynced && nextRevision > 0 && this.nextRevision <= nextRevision;
-  }
-
-  broadcast(response: WatchResponse): void {
-    for (const receiver of this.receivers) receiver.handleResponse(response);
-    this.header = response.header ?? this.header;
-    this.nextRevision = this.watch.nextRevision;
-  }
 }
 
 export class MergedWatches {
-  readonly #client: EtcdClient;
+  readonly #open: OpenWatch;
   readonly #namespace: Namespace | null;
-  readonly #byGroupKey = new Map<string, Set<MergedWatch>>();
-  readonly #shared = registry.gauge("etcd_grpc_proxy_watchers_coalescing_total");
-  readonly #sharedEvents = registry.counter("etcd_grpc_proxy_events_coalescing_total");
+  readonly #feedOf = new Map<ClientWatcher, Feed>();
+  /** The feed that watchers move to, by topic. It has no history left to read. */
+  readonly #sharedFeeds = new Map<string, Feed>();
+  readonly #savedWatches = registry.gauge("etcd_grpc_proxy_watchers_coalescing_total");
+  readonly #savedResponses = registry.counter("etcd_grpc_proxy_events_coalescing_total");
 
-  constructor(client: EtcdClient, namespace: Namespace | null) {
-    this.#client = client;
+  constructor(open: OpenWatch, namespace: Namespace | null) {
+    this.#open = open;
     this.#namespace = namespace;
   }
 
-  /** Serves a watcher. Returns a function that removes it. */
-  add(watcher: ClientWatcher, identity: WatchIdentity): () => void {
-    const { key, rangeEnd } = watcher.request;
-    const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-    const groupKey = `${hex(key)} ${hex(rangeEnd)} ${identity.needsLeader} ${identity.token ?? ""}`;
-    let merged = this.#watchesOf(groupKey).find((one) => one.canServe(watcher));
-    if (merged === undefined) merged = this.#open(groupKey, watcher, identity);
-    else this.#shared.inc();
-    merged.receivers.add(watcher);
-    if (merged.header !== undefined)
-      watcher.handleResponse({ ...newWatchResponse(), header: merged.header, created: true });
-    return () => {
-      const left = this.#watchesOf(groupKey).find(({ receivers }) => receivers.delete(watcher));
-      if (left?.receivers.size === 0) this.#close(left);
-      else if (left !== undefined) this.#shared.dec();
+  /** Starts serving a watcher, which gets no response before this returns. Returns the function that removes it. */
+  add(watcher: ClientWatcher, { token, needsLeader }: WatchIdentity): () => void {
+    const { request } = watcher;
+    const span = this.#namespace?.addPrefix(request) ?? request;
+    const [key, rangeEnd] = [Buffer.from(span.key), Buffer.from(span.rangeEnd)];
+    const { startRevision } = request;
+    const feed = {
+      topic: JSON.stringify([key.toString("hex"), rangeEnd.toString("hex"), token, needsLeader]),
+      // The feed may later serve watchers with any options.
+      watch: this.#open({ key, rangeEnd, startRevision, prevKv: true, progressNotify: true }, { token, needsLeader }),
+      watchers: new Set([watcher]),
+      nextRevision: startRevision,
     };
+    this.#feedOf.set(watcher, feed);
+    void this.#run(feed);
+    return () => this.#remove(watcher);
   }
 
-  #watchesOf(groupKey: string): readonly MergedWatch[] {
-    return [...(this.#byGroupKey.get(groupKey) ?? [])];
-  }
-
-  #open(groupKey: string, watcher: ClientWatcher, identity: WatchIdentity): MergedWatch {
-    const { key, rangeEnd } = watcher.request;
-    const span = this.#namespace?.addPrefix({ key, rangeEnd }) ?? { key, rangeEnd };
-    const request = { ...span, startRevision: watcher.nextRevision, progressNotify: true, prevKv: true };
-    const merged = new MergedWatch(groupKey, new Watch(this.#client, request, identity), watcher.nextRevision);
-    this.#byGroupKey.set(groupKey, new Set([...this.#watchesOf(groupKey), merged]));
-    void this.#run(merged);
-    return merged;
-  }
-
-  async #run(merged: MergedWatch): Promise<void> {
+  async #run(feed: Feed): Promise<void> {
+    const { watch, watchers } = feed;
     try {
-      for await (const response of merged.watch.responses()) {
-        for (const { kv, prevKv } of this.#namespace === null ? [] : response.events) {
-          this.#namespace!.strip(kv);
-          this.#namespace!.strip(prevKv);
-        }
-        merged.broadcast(response);
-        this.#sharedEvents.inc(Math.max(0, merged.receivers.size - 1));
-        this.#coalesce(merged);
+      for await (const response of watch.responses()) {
+        if (watchers.size === 0) break;
+        for (const { kv, prevKv } of response.events) for (const pair of [kv, prevKv]) this.#namespace?.strip(pair);
+        this.#savedResponses.inc(watchers.size - 1);
+        feed.nextRevision = watch.nextRevision;
+        for (const watcher of watchers) watcher.deliver(response, feed.nextRevision);
+        // Close at once, or a watcher could join the feed before the loop ends.
+        if (isLast(response)) this.#close(feed);
+        else if (watchers.size > 0) this.#share(feed, feed.nextRevision > (response.header?.revision ?? 0));
       }
     } catch (error) {
-      for (const receiver of merged.receivers) receiver.owner.fail(error);
+      for (const watcher of watchers) watcher.owner.fail(error);
     }
-    this.#close(merged);
+    this.#close(feed);
   }
 
-  /** Moves a watch's clients to another watch that can serve them, if there is one, and closes it. */
-  #coalesce(merged: MergedWatch): void {
-    const { receivers, nextRevision, groupKey } = merged;
-    if (receivers.size === 0 || receivers.size >= coalesceClientsMax || !merged.isSynced) return;
-    const fits = (one: MergedWatch): boolean => one !== merged && one.isSynced && one.nextRevision <= nextRevision;
-    const other = this.#watchesOf(groupKey).find(fits);
-    if (other === undefined) return;
-    for (const receiver of receivers) other.receivers.add(receiver);
-    receivers.clear();
-    this.#shared.inc();
-    this.#close(merged);
+  #close({ watchers }: Feed): void {
+    for (const watcher of watchers) this.#remove(watcher);
   }
 
-  #close(merged: MergedWatch): void {
-    const group = this.#byGroupKey.get(merged.groupKey);
-    group?.delete(merged);
-    if (group?.size === 0) this.#byGroupKey.delete(merged.groupKey);
-    this.#shared.dec(Math.max(0, merged.receivers.size - 1));
-    merged.receivers.clear();
-    merged.watch.cancel();
+  /** Merges a feed with the shared one if possible. The feed at the earlier revision survives, so no event is lost. */
+  #share(feed: Feed, isUpToDate: boolean): void {
+    const shared = this.#sharedFeeds.get(feed.topic);
+    if (shared === feed) return;
+    if (shared !== undefined && shared.nextRevision <= feed.nextRevision) this.#merge({ from: feed, into: shared });
+    else if (isUpToDate) {
+      this.#sharedFeeds.set(feed.topic, feed);
+      if (shared !== undefined) this.#merge({ from: shared, into: feed });
+    }
+  }
+
+  #merge({ from, into }: { readonly from: Feed; readonly into: Feed }): void {
+    for (const watcher of from.watchers) {
+      into.watchers.add(watcher);
+      this.#feedOf.set(watcher, into);
+    }
+    from.watchers.clear();
+    from.watch.cancel();
+    this.#savedWatches.inc();
+  }
+
+  #remove(watcher: ClientWatcher): void {
+    const feed = this.#feedOf.get(watcher);
+    if (feed === undefined) return;
+    this.#feedOf.delete(watcher);
+    feed.watchers.delete(watcher);
+    if (feed.watchers.size > 0) return this.#savedWatches.dec();
+    feed.watch.cancel();
+    if (this.#sharedFeeds.get(feed.topic) === feed) this.#sharedFeeds.delete(feed.topic);
   }
 }

@@ -1,10 +1,7 @@
-/**
- * Implements --namespace: all client keys are stored under a prefix that clients do not see (etcd's
- * clientv3/namespace).
- */
+/** Implements --namespace: all client keys are stored under a prefix that clients do not see. */
 import { ErrEmptyKey } from "../../../proto/errors/index.js";
+import { putOp } from "../../../proto/index.js";
 import type {
-  CompareInit,
   DeleteRangeRequestInit,
   DeleteRangeResponse,
   KeyValue,
@@ -21,6 +18,8 @@ import type { KeySpan } from "./range-cache.js";
 import type { Caller } from "./upstream.js";
 
 type Span = Partial<{ readonly [K in keyof KeySpan]: KeySpan[K] | undefined }>;
+/** The fields in which KV responses carry keys. */
+type KeyHolder = Partial<RangeResponse & PutResponse & DeleteRangeResponse & TxnResponse>;
 
 /** Returns the first key after all keys with this prefix, or "\0" (the end of the key space) if there is none. */
 function endOf(prefix: Buffer): Buffer {
@@ -61,10 +60,6 @@ export class Namespace {
   }
 }
 
-function rejectEmptyKey({ key }: Span): void {
-  if (key === undefined || key.length === 0) throw new ErrEmptyKey();
-}
-
 export class NamespacedKv implements KvStore {
   readonly #inner: KvStore;
   readonly #namespace: Namespace;
@@ -75,69 +70,54 @@ export class NamespacedKv implements KvStore {
   }
 
   async range(request: RangeRequestInit, caller: Caller): Promise<RangeResponse> {
-    rejectEmptyKey(request);
-    const response = await this.#inner.range({ ...request, ...this.#namespace.addPrefix(request) }, caller);
-    this.#stripRange(response);
-    return response;
+    return this.#hide(await this.#inner.range(this.#withSpan(requireKey(request)), caller));
   }
 
   async put(request: PutRequestInit, caller: Caller): Promise<PutResponse> {
-    rejectEmptyKey(request);
-    const response = await this.#inner.put({ ...request, key: this.#namespace.addPrefix(request).key }, caller);
-    this.#namespace.strip(response.prevKv);
-    return response;
+    return this.#hide(await this.#inner.put(this.#withKey(requireKey(request)), caller));
   }
 
   async deleteRange(request: DeleteRangeRequestInit, caller: Caller): Promise<DeleteRangeResponse> {
-    rejectEmptyKey(request);
-    const response = await this.#inner.deleteRange({ ...request, ...this.#namespace.addPrefix(request) }, caller);
-    for (const kv of response.prevKvs) this.#namespace.strip(kv);
-    return response;
+    return this.#hide(await this.#inner.deleteRange(this.#withSpan(requireKey(request)), caller));
   }
 
   async txn(request: TxnRequestInit, caller: Caller): Promise<TxnResponse> {
-    const response = await this.#inner.txn(this.#prefixTxn(request), caller);
-    this.#stripTxn(response);
-    return response;
+    return this.#hide(await this.#inner.txn(this.#withOps(request), caller));
   }
 
-  #prefixTxn({ compare = [], success = [], failure = [] }: TxnRequestInit): TxnRequestInit {
+  #withKey(put: PutRequestInit): PutRequestInit {
+    return { ...put, key: this.#namespace.addPrefix(put).key };
+  }
+
+  #withSpan<T extends Span>(request: T): T {
+    return { ...request, ...this.#namespace.addPrefix(request) };
+  }
+
+  #withOps(txn: TxnRequestInit): TxnRequestInit {
+    const convert = (op: RequestOpInit): RequestOpInit => {
+      const { request } = op;
+      if (request === undefined) return op;
+      if (request.case === "requestTxn") return { request: { ...request, value: this.#withOps(request.value) } };
+      if (request.case === "requestPut") return putOp(this.#withKey(request.value));
+      return { request: { ...request, value: this.#withSpan(request.value) } };
+    };
     return {
-      compare: compare.map((one): CompareInit => ({ ...one, ...this.#namespace.addPrefix(one) })),
-      success: success.map((op) => this.#prefixOp(op)),
-      failure: failure.map((op) => this.#prefixOp(op)),
+      compare: txn.compare?.map((compare) => this.#withSpan(compare)),
+      success: txn.success?.map(convert),
+      failure: txn.failure?.map(convert),
     };
   }
 
-  #prefixOp({ request }: RequestOpInit): RequestOpInit {
-    switch (request?.case) {
-      case "requestRange":
-      case "requestDeleteRange": {
-        const value = { ...request.value, ...this.#namespace.addPrefix(request.value) };
-        return { request: { case: request.case, value } };
-      }
-      case "requestPut": {
-        const value = { ...request.value, key: this.#namespace.addPrefix(request.value).key };
-        return { request: { case: request.case, value } };
-      }
-      case "requestTxn":
-        return { request: { case: request.case, value: this.#prefixTxn(request.value) } };
-      case undefined:
-        return {};
-    }
+  /** Removes the prefix from every key in a response of any kind, in place. */
+  #hide<T extends KeyHolder>(response: T): T {
+    const { kvs = [], prevKv, prevKvs = [], responses = [] } = response;
+    for (const kv of [...kvs, prevKv, ...prevKvs]) this.#namespace.strip(kv);
+    for (const op of responses) if (op.response !== undefined) this.#hide(op.response.value);
+    return response;
   }
+}
 
-  #stripRange(response: RangeResponse): void {
-    for (const kv of response.kvs) this.#namespace.strip(kv);
-  }
-
-  #stripTxn({ responses }: TxnResponse): void {
-    for (const { response } of responses) {
-      if (response?.case === "responseRange") this.#stripRange(response.value);
-      else if (response?.case === "responsePut") this.#namespace.strip(response.value.prevKv);
-      else if (response?.case === "responseTxn") this.#stripTxn(response.value);
-      else if (response?.case === "responseDeleteRange")
-        for (const kv of response.value.prevKvs) this.#namespace.strip(kv);
-    }
-  }
+function requireKey<T extends Span>(request: T): T {
+  if (!request.key?.length) throw new ErrEmptyKey();
+  return request;
 }

@@ -1,6 +1,6 @@
 /** Maps each method of etcd's API to the proxy service that handles it. */
 import type { Logger } from "../../../platform/base/index.js";
-import type { EtcdClient } from "../../../client/index.js";
+import { Watch, type EtcdClient } from "../../../client/index.js";
 import {
   clusterRpc,
   decodeLeaseTimeToLiveResponse,
@@ -48,7 +48,7 @@ export function servedMethods({
 }: ProxyParts): ServedMethod[] {
   const upstream = new Upstream(client);
   const kv = new KvProxy(upstream, store);
-  const watches = new MergedWatches(client, namespace);
+  const watches = new MergedWatches((request, identity) => new Watch(client, request, identity), namespace);
   const renewals = new LeaseRenewals(client);
 
   const revoke = async (call: ClientCall): Promise<void> => {

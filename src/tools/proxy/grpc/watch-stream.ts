@@ -77,11 +77,7 @@ export class WatchStream implements StreamEvents, WatcherOwner {
     if (request.startRevision < 0) return reject(ErrCompacted.message);
     if (!isValidRange(request)) return reject("");
     const watcher = new ClientWatcher(this.#nextId++, request, this);
-    // Register a placeholder first, because `add` may cancel the watcher synchronously.
-    this.#watchers.set(watcher.id, () => {});
-    const remove = this.#watches.add(watcher, this.#call);
-    if (this.#watchers.has(watcher.id)) this.#watchers.set(watcher.id, remove);
-    else remove();
+    this.#watchers.set(watcher.id, this.#watches.add(watcher, this.#call));
   }
 
   #cancel(watchId: bigint): void {
