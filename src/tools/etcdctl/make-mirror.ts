@@ -46,6 +46,18 @@ const mirrorFlags = {
   "dest-password": stringFlag("Password for --dest-user, whose whole value is then the name"),
 };
 
+/** Groups events by revision, in groups of at most `sizeMax`. */
+function transactionsOf(events: readonly Event[], sizeMax: number): Event[][] {
+  const groups: Event[][] = [];
+  for (const event of events) {
+    const last = groups.at(-1);
+    if (last !== undefined && last.length < sizeMax && last[0]!.kv!.modRevision === event.kv!.modRevision)
+      last.push(event);
+    else groups.push([event]);
+  }
+  return groups;
+}
+
 /** Copies keys from one cluster to another, then replicates every change to them. */
 class Mirror {
   total = 0;
@@ -90,31 +102,19 @@ class Mirror {
     return revision;
   }
 
-  /**
-   * Replicates the changes after `revision`. Changes from one source transaction are applied in one transaction, as far
-   * as --max-txn-ops allows.
-   */
+  /** Replicates the changes after `revision`, until the watch ends. */
   async follow(revision: number): Promise<void> {
-    for await (const response of keyWatch(this.#from, textOf(this.#prefix), revision + 1, true).responses()) {
-      if (response.compactRevision !== 0) throw new CommandError(ExitCode.Error, clientText(new ErrCompacted()));
-      let ops: RequestOpInit[] = [];
-      let revisionOfOps = 0;
-      for (const event of response.events) {
-        const changed = event.kv?.modRevision ?? 0;
-        if (ops.length > 0 && (changed > revisionOfOps || ops.length === this.#opsMax)) {
-          await this.#commit(ops);
-          ops = [];
-        }
-        revisionOfOps = changed;
-        ops.push(this.#copyOf(event));
-      }
-      if (ops.length > 0) await this.#commit(ops);
+    const watch = keyWatch(this.#from, textOf(this.#prefix), revision + 1, true);
+    for await (const { events, compactRevision } of watch.responses()) {
+      if (compactRevision !== 0) throw new CommandError(ExitCode.Error, clientText(new ErrCompacted()));
+      for (const batch of transactionsOf(events, this.#opsMax || Infinity))
+        await this.#commit(batch.map((event) => this.#operationOf(event)));
     }
   }
 
-  #copyOf({ type, kv }: Event): RequestOpInit {
-    const key = this.#destinationKey(kv?.key ?? new Uint8Array());
-    return type === EventType.DELETE ? deleteOp({ key }) : putOp({ key, value: kv?.value });
+  #operationOf({ type, kv }: Event): RequestOpInit {
+    const key = this.#destinationKey(kv!.key);
+    return type === EventType.DELETE ? deleteOp({ key }) : putOp({ key, value: kv!.value });
   }
 
   async #commit(success: readonly RequestOpInit[]): Promise<void> {

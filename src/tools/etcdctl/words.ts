@@ -1,63 +1,43 @@
 /** Splits the input lines of txn and watch into words and quoted strings. */
 import { CommandError, ExitCode, textOf } from "../cli/index.js";
 
-const words = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?/gs;
+const doubleQuoted = String.raw`"(?<escaped>[^"\\]*(?:\\.[^"\\]*)*)"`;
+/** Only ASCII whitespace separates words. A quote that is never closed matches nothing, and is therefore dropped. */
+const word = new RegExp(String.raw`${doubleQuoted}|'(?<raw>[^']*)'|[^ \t\n\f\r"'][^ \t\n\f\r]*`, "gs");
+const leadingString = new RegExp(`^\\s*(?:${doubleQuoted}|\`(?<raw>[^\`]*)\`)`, "s");
 
-/** Splits a line into words. Double-quoted strings support Go's escape sequences; single-quoted strings are literal. */
+/** An escape sequence of a Go string literal, or the backslash of an invalid one. */
+const escapeSequence = /(\\(?:[abfnrtv\\"]|[0-3][0-7]{2}|x\p{AHex}{2}|u\p{AHex}{4}|U\p{AHex}{8})?)/u;
+
+/** Splits a line into words. Throws CommandError if a double-quoted one has an invalid escape sequence. */
 export function splitWords(line: string): string[] {
-  return (line.match(words) ?? []).map((word) => {
-    if (word.startsWith("'")) return word.slice(1, -1);
-    if (!word.startsWith('"')) return word;
-    const scanned = scanQuoted(word, 0);
-    if (scanned === undefined) throw new CommandError(ExitCode.InvalidInput, "bad quoted string");
-    return scanned.text;
+  return Array.from(line.matchAll(word), (match) => {
+    const text = contentsOf(match);
+    if (text === undefined) throw new CommandError(ExitCode.InvalidInput, "bad quoted string");
+    return text;
   });
 }
 
-const simpleEscapes: Readonly<Record<string, number>> = {
-  a: 7,
-  b: 8,
-  t: 9,
-  n: 10,
-  v: 11,
-  f: 12,
-  r: 13,
-  "\\": 92,
-  '"': 34,
-};
-const escape = /^\\(?:([abtnvfr\\"])|x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8}))/;
-
-/**
- * Scans a Go string literal ("…" or `…`) at `from`, skipping leading whitespace. Returns undefined if there is no valid
- * literal.
- */
+/** Reads a double-quoted or backquoted string at `from`. Returns undefined if there is no valid one. */
 export function scanQuoted(line: string, from: number): { text: string; end: number } | undefined {
-  const start = from + /^\s*/.exec(line.slice(from))![0].length;
-  if (line[start] === "`") {
-    const end = line.indexOf("`", start + 1);
-    return end === -1 ? undefined : { text: line.slice(start + 1, end), end: end + 1 };
-  }
-  if (line[start] !== '"') return undefined;
-  let at = start + 1;
-  let text = "";
-  const bytes: number[] = [];
-  const flush = (): void => void (text += textOf(Buffer.from(bytes.splice(0))));
-  while (at < line.length && line[at] !== '"') {
-    if (line[at] !== "\\") {
-      flush();
-      text += line[at++]!;
-      continue;
-    }
-    const match = escape.exec(line.slice(at));
-    if (match === null) return undefined;
-    const [whole, short, hex, octal, four, eight] = match;
-    const rune = four ?? eight;
-    if (short !== undefined) bytes.push(simpleEscapes[short]!);
-    else if (hex !== undefined) bytes.push(Number.parseInt(hex, 16));
-    else if (octal !== undefined) bytes.push(Number.parseInt(octal, 8) & 0xff);
-    else bytes.push(...Buffer.from(String.fromCodePoint(Math.min(0x10ffff, Number.parseInt(rune!, 16)))));
-    at += whole.length;
-  }
-  flush();
-  return line[at] === '"' ? { text, end: at + 1 } : undefined;
+  const match = leadingString.exec(line.slice(from));
+  if (match === null) return undefined;
+  const text = contentsOf(match);
+  return text === undefined ? undefined : { text, end: from + match[0].length };
+}
+
+function contentsOf(match: RegExpMatchArray): string | undefined {
+  const { escaped, raw } = match.groups!;
+  if (escaped === undefined) return raw ?? match[0];
+  const parts = escaped.split(escapeSequence).map((part) => (part.startsWith("\\") ? meaningOf(part.slice(1)) : part));
+  return parts.includes(undefined) ? undefined : parts.join("");
+}
+
+/** Returns the text that an escape sequence, given without its backslash, stands for. */
+function meaningOf(sequence: string): string | undefined {
+  if (sequence === "") return undefined;
+  if (sequence.length === 1) return '\x07\b\f\n\r\t\v\\"'['abfnrtv\\"'.indexOf(sequence)];
+  const code = /^\d/.test(sequence) ? parseInt(sequence, 8) : parseInt(sequence.slice(1), 16);
+  if (!/^u/i.test(sequence)) return textOf(Uint8Array.of(code));
+  return code > 0x10ffff || (code >= 0xd800 && code <= 0xdfff) ? undefined : String.fromCodePoint(code);
 }
