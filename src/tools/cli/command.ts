@@ -137,21 +137,16 @@ export class Command {
     return set;
   }
 
-  /** Returns the command that `args` select, and the arguments with the command names removed. */
+  /** Returns the deepest command that the leading positional words name or abbreviate, and the other arguments. */
   find(args: readonly string[]): { command: Command; rest: readonly string[] } {
-    const set = this.allFlags();
-    const at = firstPositionalIndex(args, set);
-    const next = at === -1 ? undefined : this.#findSubcommand(args[at]!);
-    return next === undefined
-      ? { command: this, rest: args }
-      : next.find([...args.slice(0, at), ...args.slice(at + 1)]);
-  }
-
-  /** Returns the subcommand with this exact name, or the only listed one whose name starts with `word`. */
-  #findSubcommand(word: string): Command | undefined {
-    const exact = this.commands.find(({ name }) => name === word);
-    const abbreviated = this.listedCommands.filter(({ name }) => name.startsWith(word));
-    return exact ?? (abbreviated.length === 1 ? abbreviated[0] : undefined);
+    const at = firstPositionalIndex(args, this.allFlags());
+    const word = args[at];
+    if (word === undefined) return { command: this, rest: args };
+    const exact = this.commands.filter(({ name }) => name === word);
+    const matches = exact.length > 0 ? exact : this.listedCommands.filter(({ name }) => name.startsWith(word));
+    if (matches.length !== 1) return { command: this, rest: args };
+    const { command, rest } = matches[0]!.find(args.slice(at + 1));
+    return { command, rest: [...args.slice(0, at), ...rest] };
   }
 
   /** Returns the subcommands of which `word` may be a misspelling. */
@@ -173,13 +168,9 @@ export function command<F extends Flags = Flags, P extends Flags = Flags>(spec: 
   return new Command(spec as unknown as CommandSpec<Flags, Flags>);
 }
 
-/** Returns the index of the first argument that is neither a flag nor a flag's value, or -1 if there is none. */
+/** Returns the index of the first non-empty word before "--" that is neither a flag nor a flag's value, or -1. */
 export function firstPositionalIndex(args: readonly string[], set: FlagSet): number {
-  for (let at = 0; at < args.length; at++) {
-    const arg = args[at]!;
-    if (arg === "--") return -1;
-    if (set.consumesNextArg(arg)) at++;
-    else if (arg !== "" && !arg.startsWith("-")) return at;
-  }
+  for (let at = 0; at < args.length && args[at] !== "--"; at += set.consumesNextArg(args[at]!) ? 2 : 1)
+    if (/^[^-]/.test(args[at]!)) return at;
   return -1;
 }

@@ -201,56 +201,48 @@ export class FlagSet {
     this.#set(this.#entries.get(name)!, input);
   }
 
-  /** Whether `arg` is a flag whose value is the next argument. */
+  /** Returns whether the argument after `arg` is its value. An unknown flag is assumed to have one. */
   consumesNextArg(arg: string): boolean {
-    if (arg.includes("=")) return false;
-    if (arg.startsWith("--")) return !isBoolFlag(this.#entries.get(arg.slice(2)));
-    return arg.startsWith("-") && arg.length === 2 && !isBoolFlag(this.#byShort.get(arg[1]!));
+    if (!/^(?:--[^=]*|-[^=])$/.test(arg)) return false;
+    return !isBoolFlag(arg.startsWith("--") ? this.#entries.get(arg.slice(2)) : this.#byShort.get(arg.slice(1)));
   }
 
-  /** Sets the flags found in `args` and returns the positional arguments. Throws FlagError. */
+  /** Sets the flags in `args` from left to right, and returns the positional arguments. Throws FlagError. */
   parse(args: readonly string[]): string[] {
-    const rest: string[] = [];
-    for (let at = 0; at < args.length;) {
-      const arg = args[at++]!;
-      if (arg === "--") return [...rest, ...args.slice(at)];
-      if (!arg.startsWith("-") || arg === "-") rest.push(arg);
-      else at += arg.startsWith("--") ? this.#parseLong(arg, args[at]) : this.#parseShorthands(arg.slice(1), args[at]);
+    const positional: string[] = [];
+    const unread = args.values();
+    for (const arg of unread) {
+      if (arg === "--") positional.push(...unread);
+      else if (arg === "-" || !arg.startsWith("-")) positional.push(arg);
+      else
+        for (const { entry, attached, label } of this.#flagsIn(arg)) {
+          const value = attached ?? (isBoolFlag(entry) ? "true" : unread.next().value);
+          if (value === undefined) throw new FlagError(`flag needs an argument: ${label}`);
+          this.#set(entry, value);
+        }
     }
-    return rest;
+    return positional;
   }
 
-  /** Parses a long flag. Returns the number of following arguments that it consumed. */
-  #parseLong(arg: string, next: string | undefined): 0 | 1 {
-    if (/^--[-=]/.test(arg)) throw new FlagError(`bad flag syntax: ${arg}`);
-    const [, name, , value] = /^--([^=]*)(=(.*))?$/s.exec(arg)!;
-    const entry = this.#entries.get(name!);
-    if (entry === undefined) throw new UnknownFlagError(name!);
-    if (value === undefined && !isBoolFlag(entry) && next === undefined)
-      throw new FlagError(`flag needs an argument: --${name}`);
-    this.#set(entry, value ?? (isBoolFlag(entry) ? "true" : next!));
-    return value === undefined && !isBoolFlag(entry) ? 1 : 0;
-  }
-
-  #parseShorthands(letters: string, next: string | undefined): 0 | 1 {
-    for (let at = 0; at < letters.length; at++) {
-      const rest = letters.slice(at);
-      const entry = this.#byShort.get(rest[0]!);
-      if (entry === undefined) throw new FlagError(`unknown shorthand flag: '${rest[0]}' in -${rest}`);
-      if (rest.length > 2 && rest[1] === "=") {
-        this.#set(entry, rest.slice(2));
-        return 0;
-      }
-      if (isBoolFlag(entry)) {
-        this.#set(entry, "true");
-        continue;
-      }
-      if (rest.length === 1 && next === undefined)
-        throw new FlagError(`flag needs an argument: '${rest[0]}' in -${rest}`);
-      this.#set(entry, rest.length > 1 ? rest.slice(1) : next!);
-      return rest.length > 1 ? 0 : 1;
+  /** Yields the flags that one argument names, each with the value attached to it and its label in error messages. */
+  *#flagsIn(arg: string): Generator<{ entry: Entry; attached: string | undefined; label: string }> {
+    if (arg.startsWith("--")) {
+      const [, name, attached] = /^--([^-=][^=]*)(?:=(.*))?$/s.exec(arg) ?? [];
+      if (name === undefined) throw new FlagError(`bad flag syntax: ${arg}`);
+      const entry = this.#entries.get(name);
+      if (entry === undefined) throw new UnknownFlagError(name);
+      yield { entry, attached, label: arg };
+      return;
     }
-    return 0;
+    for (const { 0: letter, index } of arg.matchAll(/(?!^)./gsu)) {
+      const label = `'${letter}' in -${arg.slice(index)}`;
+      const entry = this.#byShort.get(letter);
+      if (entry === undefined) throw new FlagError(`unknown shorthand flag: ${label}`);
+      // Further letters may follow a boolean flag, so its value needs the equals sign.
+      const attached = (isBoolFlag(entry) ? /^=(.+)/s : /^=?(.+)/s).exec(arg.slice(index + 1))?.[1];
+      yield { entry, attached, label };
+      if (attached !== undefined) return;
+    }
   }
 
   #set(entry: Entry, input: string): void {

@@ -24,19 +24,37 @@ function extensionsText({ commands, spec }: Command): string {
 }
 
 export function usageText(command: Command): string {
-  const { spec, path } = command;
-  const subcommands = command.listedCommands.sort(byName);
-  const flags = visible(command.ownFlags());
-  const inherited = visible(command.inheritedFlags());
-  let text = "Usage:";
-  if (spec.run !== undefined) text += `\n  ${useLine(command, flags + inherited !== "")}`;
-  if (subcommands.length > 0) text += `\n  ${path} [command]`;
-  if (spec.examples !== undefined) text += `\n\nExamples:\n${examplesText(spec.examples)}`;
-  if (subcommands.length > 0) text += commandLists(command, subcommands);
-  if (flags !== "") text += `\n\nFlags:\n${flags.trimEnd()}`;
-  if (inherited !== "") text += `\n\nGlobal Flags:\n${inherited.trimEnd()}`;
-  if (subcommands.length > 0) text += `\n\nRun "${path} <command> --help" to see its arguments and flags.`;
-  return `${text}\n`;
+  const { spec, parent, path, listedCommands } = command;
+  const block = (heading: string, body: string): string[] => (body === "" ? [] : [`${heading}\n${body}`]);
+  const flagBlocks = [
+    ...block("Flags:", visible(command.ownFlags()).trimEnd()),
+    ...block("Global Flags:", visible(command.inheritedFlags()).trimEnd()),
+  ];
+  const mentionsFlags = flagBlocks.length > 0 && spec.omitsFlagsInUseLine !== true && !spec.use.includes("[flags]");
+  const synopsis = `${parent === undefined ? "" : `${parent.path} `}${spec.use}${mentionsFlags ? " [flags]" : ""}`;
+  const ifParent = (...texts: string[]): string[] => (listedCommands.length > 0 ? texts : []);
+  const blocks = [
+    ["Usage:", ...(spec.run === undefined ? [] : [synopsis]), ...ifParent(`${path} [command]`)].join("\n  "),
+    ...block("Examples:", examplesText(spec.examples ?? {})),
+    ...ifParent(...commandLists(command)),
+    ...flagBlocks,
+    ...ifParent(`Run "${path} <command> --help" to see its arguments and flags.`),
+  ];
+  return `${blocks.join("\n\n")}\n`;
+}
+
+/** Returns the subcommands under their headings, one text per heading. */
+function commandLists({ listedCommands, parent, style }: Command): string[] {
+  const width = Math.max(nameWidthMin, ...listedCommands.map(({ name }) => name.length));
+  const list = (heading: string, commands: readonly Command[]): string =>
+    [heading, ...commands.toSorted(byName).map(({ name, spec }) => `${name.padEnd(width)} ${spec.short}`)].join("\n  ");
+  if (parent !== undefined || style.groups === undefined) return [list("Available Commands:", listedCommands)];
+  return Object.entries(style.groups).map(([key, heading]) =>
+    list(
+      heading,
+      listedCommands.filter(({ spec }) => spec.group === key),
+    ),
+  );
 }
 
 function examplesText(examples: NonNullable<Command["spec"]["examples"]>): string {
@@ -52,25 +70,4 @@ function examplesText(examples: NonNullable<Command["spec"]["examples"]>): strin
 
 function visible(set: FlagSet): string {
   return flagUsages(set.entries().filter(({ isHidden }) => !isHidden));
-}
-
-function useLine({ spec, parent }: Command, hasFlags: boolean): string {
-  const line = parent === undefined ? spec.use : `${parent.path} ${spec.use}`;
-  return spec.omitsFlagsInUseLine !== true && hasFlags && !line.includes("[flags]") ? `${line} [flags]` : line;
-}
-
-function commandLists(command: Command, subcommands: readonly Command[]): string {
-  const width = Math.max(nameWidthMin, ...subcommands.map(({ name }) => name.length));
-  const list = (title: string, listed: readonly Command[]): string =>
-    `\n\n${title}${listed.map(({ name, spec }) => `\n  ${name.padEnd(width)} ${spec.short}`).join("")}`;
-  const groups = command.parent === undefined ? command.style.groups : undefined;
-  if (groups === undefined) return list("Available Commands:", subcommands);
-  return Object.entries(groups)
-    .map(([group, title]) =>
-      list(
-        title,
-        subcommands.filter(({ spec }) => spec.group === group),
-      ),
-    )
-    .join("");
 }
