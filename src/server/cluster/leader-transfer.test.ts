@@ -22,6 +22,7 @@ class Harness {
   readonly transfers: bigint[] = [];
   readonly active = new Map<bigint, number>();
   followers: Follower[] = [];
+  readonly log = { commitIndex: 10, lastIndex: 10 };
   readonly subject: LeaderTransfer;
 
   /** Member 1 is the leader. The learners have the highest IDs. */
@@ -49,7 +50,7 @@ class Harness {
       timeoutMs: 7000,
       nowMs: () => this.now,
       logger: silentLogger,
-      raft: Object.defineProperty({ leader: 0n, node }, "leader", { get: () => this.lead }),
+      raft: Object.defineProperty(Object.assign(this.log, { leader: 0n, node }), "leader", { get: () => this.lead }),
       requests: { flush: () => {} },
     });
   }
@@ -91,6 +92,18 @@ test("a stalled leader stays if the disks of its followers have stalled too", ()
   harness.followers = harness.followers.map((follower) => ({ ...follower, match: 9 }));
   harness.stall(10_000);
   assert.deepEqual([harness.transfers.length, harness.steppedDown], [0, 0]);
+});
+
+test("a stalled leader stays while the disk of a follower has stalled after its own", () => {
+  const harness = new Harness(3);
+  harness.log.lastIndex = 12;
+  harness.followers[2] = { ...harness.followers[2]!, match: 12 };
+  harness.stall(10_000);
+  assert.deepEqual([harness.transfers.length, harness.steppedDown], [0, 0]);
+  harness.followers[1] = { ...harness.followers[1]!, match: 11 };
+  harness.log.commitIndex = 11;
+  harness.stall(100);
+  assert.deepEqual(harness.transfers, [3n]);
 });
 
 test("a leader that shuts down transfers to the longest-connected voter, then lingers briefly", () => {

@@ -5,9 +5,9 @@
  * A leader that cannot write its WAL keeps sending heartbeats and commits entries through its followers' disks. But it
  * soon stops applying them. Unless withdrawal/ has already replaced it, leadership is therefore transferred
  * once no write has completed for two election timeouts: first to the voter with the longest log, then to the next
- * one. If none takes over, the leader steps down. It remains leader unless a quorum of the other voters has stored
- * entries that its own disk has not, because otherwise no successor could write either. A member also does not campaign
- * while its disk is stalled.
+ * one. If none takes over, the leader steps down. It remains leader unless a quorum of the other voters is still storing
+ * entries that its own disk has not. Otherwise no successor could be elected, and leases could not be renewed. A member
+ * also does not campaign while its disk is stalled.
  *
  * Thread: main.
  */
@@ -42,7 +42,7 @@ interface LeaderTransferOptions {
   readonly timeoutMs: number;
   readonly nowMs: () => number;
   readonly logger: Logger;
-  readonly raft: Pick<RaftLoop, "leader"> & {
+  readonly raft: Pick<RaftLoop, "leader" | "commitIndex" | "lastIndex"> & {
     readonly node: Pick<RawNode, "status" | "transferLeader" | "stepDown">;
   };
   readonly requests: Pick<Requests, "flush">;
@@ -67,9 +67,20 @@ export class LeaderTransfer {
    */
   readonly #attemptedTargets = new Set<bigint>();
   #attemptDeadlineMs = Number.NEGATIVE_INFINITY;
+  /** The commit index at the last tick. */
+  #commitIndex = 0;
+  #isCommitting = true;
 
   constructor(options: LeaderTransferOptions) {
     this.#options = options;
+  }
+
+  /**
+   * Whether entries were committed during the last tick, or none is waiting. On a leader whose WAL has stalled, this is
+   * false as soon as the other voters cannot write either, which their health reports show only a second later.
+   */
+  get isCommitting(): boolean {
+    return this.#isCommitting;
   }
 
   /**
@@ -144,6 +155,9 @@ export class LeaderTransfer {
   /** `stalledMs` is the result of `RaftLoop.stalledMs`. */
   tick(stalledMs: number): void {
     const now = this.#options.nowMs();
+    const { commitIndex, lastIndex } = this.#options.raft;
+    this.#isCommitting = commitIndex > this.#commitIndex || commitIndex === lastIndex;
+    this.#commitIndex = commitIndex;
     if (this.#linger !== null && --this.#linger.ticks === 0) this.#linger.done();
     for (const move of this.#pendingTransfers) {
       if (move.deadlineMs > now) continue;
@@ -178,7 +192,7 @@ export class LeaderTransfer {
     const voters = raft.node.status().progress.filter(({ isLearner }) => !isLearner);
     const ownMatch = voters.find(({ id }) => id === localId)?.match ?? 0;
     const active = voters.filter(({ match, recentActive }) => recentActive && match > ownMatch);
-    if (active.length < quorumOf(voters.length)) return;
+    if (!this.#isCommitting || active.length < quorumOf(voters.length)) return;
     const logFields = { "local-member-id": memberIdText(localId), stalled: `${Math.round(stalledMs)}ms` };
     const successor = active
       .filter(({ id }) => !this.#attemptedTargets.has(id))

@@ -107,7 +107,7 @@ export class MemberCore implements RaftListener {
     this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, dependencies.logger);
     this.requests = requests;
     this.cluster = new Cluster({ ...parts, ids }, { ...ready, joined });
-    const { barriers, leaderCalls, view } = this.cluster;
+    const { barriers, leaderCalls, transfer, view } = this.cluster;
     this.tenants = new TenantSettings({ ...parts, view }, ready.tenants);
     const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;
     const checkpointIntervalMs = hasFeature(config, "LeaseCheckpoint") ? checkpointMs : Infinity;
@@ -118,7 +118,15 @@ export class MemberCore implements RaftListener {
     this.#publisher = new Publisher(parts, ready.clusterVersion);
     const symptoms = new Symptoms({ ...parts, barriers });
     const survey = new PeerSurvey({ ...parts, view });
-    const withdrawal = new Withdrawal({ ...parts, symptoms, survey, view, barriers, publisher: this.#publisher });
+    const withdrawal = new Withdrawal({
+      ...parts,
+      symptoms,
+      survey,
+      view,
+      transfer,
+      barriers,
+      publisher: this.#publisher,
+    });
     this.symptoms = symptoms;
     this.withdrawal = withdrawal;
     this.space = new SpaceGuard({ ...parts, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);

@@ -31,6 +31,7 @@ class Members {
   now = 0;
   leader = 0;
   readonly symptoms;
+  readonly transfer = { isCommitting: true };
   readonly all: Withdrawal[];
   /** Pairs of members that cannot reach each other, such as "02". */
   readonly cuts = new Set<string>();
@@ -62,6 +63,7 @@ class Members {
         view,
         nowMs,
         symptoms: this.symptoms[i]!,
+        transfer: this.transfer,
         survey: new PeerSurvey({ view, network: this.#networkOf(i), nowMs }),
         // The casts are safe because no other part of these is used.
         raft: {
@@ -115,6 +117,14 @@ test("a leader with a stalled disk hands over, and withdraws only while it canno
     assert.deepEqual(members.set(0, "outOfMemory").after(0.1), ["wal-stalled", null, null]);
     assert.deepEqual(members.set(0, "stalled").after(0.1), noneWithdrawn);
   }
+});
+
+test("a leader with a stalled disk stays while its peers report good health but store no entries", () => {
+  const members = new Members(3).set(0, "stalled");
+  members.transfer.isCommitting = false;
+  assert.deepEqual([members.after(5), members.leader], [noneWithdrawn, 0]);
+  members.transfer.isCommitting = true;
+  assert.deepEqual([members.after(0.1), members.leader], [noneWithdrawn, 1]);
 });
 
 test("a leader with a stalled disk stays if its successor could not be elected without its vote", () => {

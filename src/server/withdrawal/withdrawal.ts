@@ -10,6 +10,7 @@ import type { Config } from "../../platform/config/index.js";
 import { ErrTimeoutLeaderTransfer, ErrUnhealthy, type EtcdError } from "../../proto/errors/index.js";
 import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
+import type { LeaderTransfer } from "../cluster/leader-transfer.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
@@ -38,6 +39,7 @@ interface WithdrawalOptions {
   readonly symptoms: Pick<Symptoms, "condition" | "isWalSlow">;
   readonly survey: PeerSurvey;
   readonly view: Pick<ClusterView, "voters">;
+  readonly transfer: Pick<LeaderTransfer, "isCommitting">;
   readonly raft: Pick<RaftLoop, "isLeader" | "node">;
   readonly requests: Pick<Requests, "flush">;
   readonly barriers: Pick<Barriers, "linearizable">;
@@ -212,13 +214,13 @@ export class Withdrawal {
 
   /** Transfers leadership to the eligible voter with the longest log. */
   #handOverIfSick({ storage, laggingFor }: Condition): void {
-    const { raft, survey, requests, logger, nowMs } = this.#options;
+    const { raft, survey, transfer, requests, logger, nowMs } = this.#options;
     const reason = this.#isDrained ? "drained" : (storage ?? (laggingFor >= 1 ? "lagging" : null));
     if (reason === null) return;
     if (this.#isWithin(reason === "slow-disk" ? periods.slowTransfer : periods.transfer, this.#transferMs)) return;
-    // This member could not make its vote for the successor durable.
-    if (storage === "wal-stalled" && survey.voters.filter((peer) => this.#isWorking(peer)).length < this.#quorum)
-      return;
+    // This member could not make its vote for the successor durable, so a quorum of the others must be able to.
+    const working = survey.voters.filter((peer) => this.#isWorking(peer));
+    if (storage === "wal-stalled" && (working.length < this.#quorum || !transfer.isCommitting)) return;
     const acceptsSlow = reason === "drained" || reason === "disk-full" || hasWithdrawn(this.#health);
     const isEligible = (peer: PeerStatus): boolean =>
       this.#isWorking(peer) && (acceptsSlow || peer.health === "healthy");
