@@ -279,6 +279,21 @@ describe("members on real sockets", () => {
     assert.deepEqual(await renew(), { value: 9 });
   });
 
+  test("a change of the route asks for a renewal to be retried, and keeps its late response", async () => {
+    const [leader, follower, relay] = [await start(1n), await start(2n), await start(3n)];
+    follower.network.setMembers([leader.member, relay.member]);
+    relay.network.setMembers([follower.member]);
+    await connected(relay, follower);
+    const responses = new EventLog<PeerRpcResponse<"renewLease">>();
+    leader.handleRequest = (_request, done) => {
+      relay.network.send([{ ...heartbeat(leader, follower, 0), reject: true }]);
+      void responses.until((all) => all.length === 1).then(() => done({ value: 9 } as never));
+    };
+    follower.network.sendRequest(leader.member, { topic: "renewLease", id: 1n }, (each) => responses.add(each));
+    await responses.until((all) => all.length === 2);
+    assert.deepEqual(responses.all, [null, { value: 9 }]);
+  });
+
   test("reports a peer's exit only once, even if it still sends messages while its port is closed", async () => {
     const [a, b] = await pair();
     await connected(a, b);

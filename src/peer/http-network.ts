@@ -154,7 +154,8 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     const options = this.#rpcOptions;
     const headers = { ...options.headers, ...(relay && { [relayToHeader]: memberIdText(member.id) }) };
     const finish = (response: PeerRpcResponse<T>): void => {
-      if (peer.pathListeners.delete(retry)) done(response);
+      // A slow leader looks like a broken link, so its response on the previous path must still count.
+      if (peer.pathListeners.delete(retry) || response !== null) done(response);
     };
     const retry = (): void => finish(null);
     peer.pathListeners.add(retry);

@@ -39,7 +39,10 @@ export interface PeerNetwork {
   acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean;
   /** Sends a MsgSnap with its snapshot file. `done` receives null if the peer has accepted both. */
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void;
-  /** Sends a peer RPC to a member's peer URLs. The member's ID need not be known yet. */
+  /**
+   * Sends a peer RPC to a member's peer URLs. The member's ID need not be known yet. For a lease RPC, `done` receives
+   * null when the route to the member changes, and is called again if the response still arrives.
+   */
   sendRequest<T extends PeerTopic>(member: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void;
   /**
    * Fetches the current database of `from`, for a member that has lost its own. Resolves with null if the peer does not

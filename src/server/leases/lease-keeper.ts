@@ -341,7 +341,7 @@ export class LeaseKeeper {
   ): () => void {
     const { config, leaderCalls, network } = this.#options;
     const call: LeaderCall = {
-      // The leader may have been replaced, or may still be waiting for a quorum.
+      // The request may have been lost, or the leader may still be waiting for a quorum.
       resendMs: 2 * config.electionTimeout,
       runLocally: () => done("here"),
       forward: (leader, retry) =>

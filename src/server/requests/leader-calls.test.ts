@@ -28,3 +28,20 @@ test("only a call that allows it is forwarded again while an attempt is in fligh
   calls.tick();
   assert.deepEqual(attempts, ["renewal at 0", "promotion at 0", "renewal at 2000"]);
 });
+
+test("a call that allows it is forwarded to a new leader at once", () => {
+  const raft = { isLeader: false, leader: 2n };
+  // The calls read only the member's ID.
+  const members = new Map([2n, 3n].map((id) => [id, { id } as Member]));
+  const calls = new LeaderCalls({ nowMs: () => 0, timeoutMs: 7000, raft, view: { members } });
+  const attempts: string[] = [];
+  const callOf = (name: string) => ({
+    runLocally: () => assert.fail("ran on a follower"),
+    forward: ({ id }: Member) => void attempts.push(`${name} to ${id}`),
+    fail: assert.ifError,
+  });
+  calls.begin({ ...callOf("renewal"), resendMs: 2000 });
+  calls.begin(callOf("promotion"));
+  for (raft.leader of [0n, 3n, 3n]) calls.tick();
+  assert.deepEqual(attempts, ["renewal to 2", "promotion to 2", "renewal to 3"]);
+});

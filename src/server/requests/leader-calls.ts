@@ -17,7 +17,10 @@ export interface LeaderCall {
   /** Forwards the call to `leader`. Must call `retry` if no response arrives, or `LeaderCalls.end` if one does. */
   forward(leader: Member, retry: () => void): void;
   fail(error: EtcdError): void;
-  /** If set, the call is forwarded again after this time without a response. The first response counts. */
+  /**
+   * If set, the call is forwarded again after this time without a response, and as soon as another member leads. The
+   * first response counts.
+   */
   readonly resendMs?: number;
 }
 
@@ -34,6 +37,8 @@ interface Waiting {
   readonly deadlineMs: number;
   /** Earliest time of the next attempt; Infinity while the only attempt is in flight. */
   nextMs: number;
+  /** The leader to which the last attempt was sent. */
+  leaderId?: bigint;
 }
 
 export class LeaderCalls {
@@ -62,8 +67,9 @@ export class LeaderCalls {
     const now = this.#options.nowMs();
     const waitingNow = [...this.#waiting.values()];
     for (const waiting of waitingNow) {
+      const isMisdirected = waiting.call.resendMs !== undefined && waiting.leaderId !== this.#options.raft.leader;
       if (waiting.deadlineMs <= now) this.#timeOut(waiting);
-      else if (waiting.nextMs <= now) this.#try(waiting, now);
+      else if (waiting.nextMs <= now || isMisdirected) this.#try(waiting, now);
     }
   }
 
@@ -87,6 +93,7 @@ export class LeaderCalls {
     }
     const leader = this.#leader;
     if (leader === undefined) return;
+    waiting.leaderId = this.#options.raft.leader;
     waiting.nextMs = now + (call.resendMs ?? Number.POSITIVE_INFINITY);
     call.forward(leader, () => (waiting.nextMs = Math.max(now, this.#options.nowMs()) + retryDelayMs));
   }
