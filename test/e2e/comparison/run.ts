@@ -1,4 +1,4 @@
-/** Runs a schedule once. Both clusters go through each phase together, so that a busy machine affects them alike. */
+/** Runs a schedule once. Both clusters start their faults together, so that a busy machine affects them alike. */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -8,7 +8,7 @@ import { runFault } from "./faults.js";
 import { leaseTtlMs } from "./outcome.js";
 import type { Programs } from "./programs.js";
 import type { Schedule } from "./schedule.js";
-import { callIntervalMs, isDrainOnly, type Run } from "./verdict.js";
+import { callIntervalMs, isDrainOnly, type Result, type Run } from "./verdict.js";
 
 const warmUpMs = 2000;
 const writeIntervalMs = 500;
@@ -29,24 +29,44 @@ async function onEach<T>(both: readonly Deployment[], phase: (each: Deployment) 
   return Promise.all(started);
 }
 
+/** Starts the clients' calls and the writes of the busy key, and returns a function that stops them. */
+function startLoad(schedule: Schedule, deployment: Deployment): () => void {
+  const timers = [
+    setInterval(() => deployment.callClients(), callIntervalMs(schedule)),
+    setInterval(() => void deployment.write("busy"), writeIntervalMs),
+  ];
+  return () => timers.forEach(clearInterval);
+}
+
+/**
+ * Runs the faults, and measures until a fixed time after this cluster's own recovery. A fault can take effect later on
+ * the other one: after SIGTERM, etcd keeps serving for 7 s if a JSON watch is open. With a common end, a client that
+ * never recovers on either server would seem to do worse on the one that stops first.
+ */
+async function measure({ faults, leader }: Schedule, deployment: Deployment, stopLoad: () => void): Promise<Result> {
+  deployment.markStart();
+  await Promise.all(faults.map((fault) => runFault(deployment, fault, leader)));
+  await within(recoveryMsMax, async () => (await deployment.unreadyMembers()).length === 0);
+  // A lease whose renewals have stopped expires in this time.
+  await delay(leaseTtlMs);
+  stopLoad();
+  for (const name of ["busy", "quiet"] as const)
+    await until(() => deployment.write(name), `${deployment.server} accepts writes`);
+  await within(deliveryMsMax, () => deployment.isSettled);
+  return deployment.result();
+}
+
 /** Runs the faults under load. If the start was disturbed, it injects none and returns the reasons. */
-async function runLoad(schedule: Schedule, both: readonly Deployment[]): Promise<string[]> {
-  const timers = both.flatMap((each) => [
-    setInterval(() => each.callClients(), callIntervalMs(schedule)),
-    setInterval(() => void each.write("busy"), writeIntervalMs),
-  ]);
+async function runLoad(schedule: Schedule, both: readonly Deployment[]): Promise<Run | string> {
+  const stops = new Map(both.map((each) => [each, startLoad(schedule, each)]));
   try {
     await delay(warmUpMs);
     const problems = (await onEach(both, (each) => each.begin())).flat();
-    if (problems.length > 0) return problems;
-    for (const each of both) each.markStart();
-    await onEach(both, (each) => Promise.all(schedule.faults.map((fault) => runFault(each, fault, schedule.leader))));
-    await onEach(both, (each) => within(recoveryMsMax, async () => (await each.unreadyMembers()).length === 0));
-    // A lease whose renewals have stopped expires in this time.
-    await delay(leaseTtlMs);
-    return [];
+    if (problems.length > 0) return problems.join("; ");
+    const results = await onEach(both, (each) => measure(schedule, each, stops.get(each)!));
+    return { ours: results[0]!, etcd: results[1]! };
   } finally {
-    for (const timer of timers) clearInterval(timer);
+    for (const stop of stops.values()) stop();
   }
 }
 
@@ -62,15 +82,8 @@ export async function runSchedule(
     // An adapter exits if one of its first calls times out.
     const started = await onEach(both, (each) => each.startClients(adapters)).catch((error: Error) => error.message);
     if (typeof started === "string") return started;
-    const problems = await runLoad(schedule, both);
-    if (problems.length > 0) return problems.join("; ");
-    const results = await onEach(both, async (each) => {
-      for (const name of ["busy", "quiet"] as const)
-        await until(() => each.write(name), `${each.server} accepts writes`);
-      await within(deliveryMsMax, () => each.isSettled);
-      return each.result();
-    });
-    const run = { ours: results[0]!, etcd: results[1]! };
+    const run = await runLoad(schedule, both);
+    if (typeof run === "string") return run;
     const isOverloaded = isDrainOnly(schedule) && run.etcd.outcomes.some(({ failedCalls }) => failedCalls > 0);
     return isOverloaded ? "calls failed on etcd, which had no fault" : run;
   } finally {
