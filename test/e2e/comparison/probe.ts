@@ -71,7 +71,10 @@ export class Probe {
 
   async stop(): Promise<void> {
     this.#child.stdin.end();
+    // An adapter that hangs in its first calls does not read its input.
+    const timer = setTimeout(() => this.#child.kill("SIGKILL"), 2 * callTimeoutMs);
     await this.#exited;
+    clearTimeout(timer);
   }
 
   #receive(line: string): void {

@@ -12,6 +12,8 @@ import { callIntervalMs, isDrainOnly, type Result, type Run } from "./verdict.js
 
 const warmUpMs = 2000;
 const writeIntervalMs = 500;
+/** Time within which both servers revoke a lease that has run out, including a new leader's extension. */
+const expiryMarginMs = 2000;
 /** Time after which a member that does not serve has failed. */
 const recoveryMsMax = 60_000 * patience;
 /** Time after which a watch that does not deliver a write is silent. */
@@ -47,8 +49,8 @@ async function measure({ faults, leader }: Schedule, deployment: Deployment, sto
   deployment.markStart();
   await Promise.all(faults.map((fault) => runFault(deployment, fault, leader)));
   await within(recoveryMsMax, async () => (await deployment.unreadyMembers()).length === 0);
-  // A lease whose renewals have stopped expires in this time.
-  await delay(leaseTtlMs);
+  // A lease whose renewals have stopped expires in this time, even if a queued renewal was served during the recovery.
+  await delay(leaseTtlMs + expiryMarginMs);
   stopLoad();
   for (const name of ["busy", "quiet"] as const)
     await until(() => deployment.write(name), `${deployment.server} accepts writes`);
