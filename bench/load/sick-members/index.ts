@@ -30,9 +30,12 @@ const { slowFollower, stalledFollower, outlastingStall, cutOff } = sicknesses;
 const scenariosOf = (client: Scenario["client"], ...faults: Sickness[]): Scenario[] =>
   faults.map((sickness) => ({ client, sickness }));
 
+/** Shows how much the writes that use up the memory budget cost by themselves. */
+const writesOnly: Sickness = { title: "no fault, large writes", burstMs: outlastingStall.burstMs };
+
 /** The panels of the chart, by title. */
 const panels = {
-  "Three endpoints": scenariosOf("clientv3", { title: "no fault" }, ...Object.values(sicknesses)),
+  "Three endpoints": scenariosOf("clientv3", { title: "no fault" }, writesOnly, ...Object.values(sicknesses)),
   "Only the sick member as endpoint": scenariosOf(
     "clientv3, one endpoint",
     slowFollower,

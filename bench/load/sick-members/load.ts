@@ -32,7 +32,8 @@ export async function measureImpact(client: Client, prefix: string, durationMs: 
     );
   };
   for (let dueMs = 0; dueMs < durationMs + promptMsMax; dueMs += intervalMs) {
-    await delay(Math.max(0, dueMs - nowMs()));
+    // This process also carries the peer traffic. With one request per turn of its event loop, it would never catch up.
+    if (dueMs > nowMs()) await delay(dueMs - nowMs());
     const { watchedRevision } = client;
     for (const write of writes) if (write.revision <= watchedRevision) write.watchedMs ??= nowMs();
     if (dueMs >= durationMs) continue;

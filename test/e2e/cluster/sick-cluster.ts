@@ -26,18 +26,25 @@ export const sicknesses = {
   stalledFollower: { title: "follower's disk stalls", disk: stalled },
   stalledDatabase: { title: "follower's database stalls", disk: { stalledSyncs: /\/snap\// } },
   stalledLeader: { title: "leader's disk stalls", disk: stalled, isLeader: true },
-  outlastingStall: { title: "stall outlasts the memory budget", disk: stalled, burstMs: 6000 },
+  outlastingStall: { title: "stall outlasts the memory budget", disk: stalled, burstMs: 16_000 },
   cutOff: { title: "follower cannot reach the leader", cutFrom: "leader" },
   isolated: { title: "follower is isolated", cutFrom: "all" },
 } as const satisfies Record<string, Sickness>;
 
-/** Number of writes of 1 MiB in a burst. They exceed a WAL segment, and the 64 MiB for a stalled disk's changes. */
-const burstWrites = 80;
+/** The size of a burst. It exceeds a WAL segment, and the 64 MiB for a stalled disk's changes. */
+const burstBytes = 80 << 20;
+/** The size of the values that accompany a sickness. On two cores, values of 1 MiB delay requests without any fault. */
+const backgroundValueBytes = 128 << 10;
 const burstWriters = 4;
 
 /** Spreads large writes over `durationMs`, or longer if the cluster is slow. A write that fails is not repeated. */
-export async function writeBurst(put: (request: JsonObject) => Promise<unknown>, durationMs: number): Promise<void> {
-  const value = randomBytes(1 << 20).toString("base64");
+export async function writeBurst(
+  put: (request: JsonObject) => Promise<unknown>,
+  durationMs: number,
+  valueBytes = 1 << 20,
+): Promise<void> {
+  const value = randomBytes(valueBytes).toString("base64");
+  const burstWrites = burstBytes / valueBytes;
   const startMs = performance.now();
   const writer = async (first: number): Promise<void> => {
     for (let i = first; i < burstWrites; i += burstWriters) {
@@ -79,7 +86,8 @@ export class SickCluster {
     await this.configureDisk(member, disk);
     if (cutFrom !== undefined) this.cut(member, { leader: [leader], all: peers }[cutFrom]);
     // The writes continue in the background. After `stop` they fail at once.
-    if (burstMs !== undefined) void writeBurst((request) => leader.call("KV/Put", request), burstMs);
+    if (burstMs !== undefined)
+      void writeBurst((request) => leader.call("KV/Put", request), burstMs, backgroundValueBytes);
   }
 
   configureDisk(member: ClusterMember, settings: DiskSettings): Promise<void> {
