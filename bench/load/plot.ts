@@ -85,7 +85,7 @@ export function drawPercentages(
 
 function drawPercentagePanel({ title, rows }: PercentagePanel, axisTitle: string): string {
   const left = 140;
-  const barHeight = 10;
+  const barHeight = 9;
   const drawn = rows.map((row, i) => {
     const middle = Math.round(((i + 0.7) * inner.height) / rows.length);
     const bar = (name: keyof typeof colors, top: number): string => {

@@ -26,7 +26,7 @@ export const sicknesses = {
   stalledFollower: { title: "follower's disk stalls", disk: stalled },
   stalledDatabase: { title: "follower's database stalls", disk: { stalledSyncs: /\/snap\// } },
   stalledLeader: { title: "leader's disk stalls", disk: stalled, isLeader: true },
-  outlastingStall: { title: "stall outlasts the memory budget", disk: stalled, burstMs: 16_000 },
+  outlastingStall: { title: "stall uses up the memory", disk: stalled, burstMs: 16_000 },
   cutOff: { title: "follower cannot reach the leader", cutFrom: "leader" },
   isolated: { title: "follower is isolated", cutFrom: "all" },
 } as const satisfies Record<string, Sickness>;
