@@ -285,11 +285,14 @@ describe("members on real sockets", () => {
     relay.network.setMembers([follower.member]);
     await connected(relay, follower);
     const responses = new EventLog<PeerRpcResponse<"renewLease">>();
-    leader.handleRequest = (_request, done) => {
-      relay.network.send([{ ...heartbeat(leader, follower, 0), reject: true }]);
-      void responses.until((all) => all.length === 1).then(() => done({ value: 9 } as never));
-    };
+    const held = new EventLog<() => void>();
+    // The cast is safe because the only request is a renewal.
+    leader.handleRequest = (_request, done) => held.add(() => done({ value: 9 } as never));
     follower.network.sendRequest(leader.member, { topic: "renewLease", id: 1n }, (each) => responses.add(each));
+    await held.until((all) => all.length === 1);
+    relay.network.send([{ ...heartbeat(leader, follower, 0), reject: true }]);
+    await responses.until((all) => all.length === 1);
+    held.all[0]!();
     await responses.until((all) => all.length === 2);
     assert.deepEqual(responses.all, [null, { value: 9 }]);
   });
