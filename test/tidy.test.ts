@@ -184,7 +184,7 @@ const examples: Readonly<Record<string, Example>> = {
   "raft is pure": {
     rule: rules.pureFindings,
     bad: [file("src/raft/a.ts", "async function a() {}"), file("src/raft/a.ts", "let a: Promise<void>;")],
-    good: [file("src/raft/a.ts", "this.#async = config.asyncStorageWrites; // async"), file(path, "await a();")],
+    good: [file("src/raft/a.ts", "this.#async = config.asyncWrites; // async"), file(path, "await a();")],
   },
   "assertions that compare values report them": {
     rule: rules.assertionFindings,

@@ -20,7 +20,7 @@ interface Profile {
 
 interface FunctionCost {
   readonly name: string;
-  /** Source location such as "src/raft/log.ts:12", or "" for a function of the engine. */
+  /** Source location such as "src/raft/node.ts:12", or "" for a function of the engine. */
   readonly location: string;
   /** Fraction of the thread's busy time, from 0 to 1. */
   readonly share: number;

@@ -1,5 +1,5 @@
 /**
- * Benchmarks the Raft core alone, without I/O: proposals through three in-memory members on one core, the time to step
+ * Benchmarks the Raft core alone, without I/O: proposals through three in-memory members on one core, the time to handle
  * a heartbeat, and the longest pause with many entries in flight. Prints one JSON line.
  *
  *   node dist/bench/micro/raft.js [seconds per measurement]
@@ -9,16 +9,8 @@
  */
 import os from "node:os";
 import { PerformanceObserver } from "node:perf_hooks";
-import { EntryBatch, SeededPrng } from "../../src/platform/base/index.js";
-import {
-  localAppendThread,
-  localApplyThread,
-  message,
-  MessageType,
-  RawNode,
-  Role,
-  type Message,
-} from "../../src/raft/index.js";
+import { EntryBatch, fail, SeededPrng, silentLogger } from "../../src/platform/base/index.js";
+import { none, RaftNode, type Message, type RaftPorts } from "../../src/raft/index.js";
 import { emptyConfState } from "../../src/proto/index.js";
 
 const seed = 81247;
@@ -31,82 +23,80 @@ const seconds = Number(process.argv[2] ?? 2);
  * sent.
  */
 class Cluster {
-  readonly nodes: RawNode[] = [];
-  readonly #byId = new Map<bigint, RawNode>();
-  readonly #prng = new SeededPrng(seed);
-  readonly #queue: Message[] = [];
-  applied = 0;
+  readonly nodes: RaftNode[] = [];
+  readonly queue: Message[] = [];
+  readonly #byId = new Map<bigint, RaftNode>();
+  /** The number of the last WAL write. All members share the sequence. */
+  #write = 0;
 
   constructor(count: number) {
     const voters = Array.from({ length: count }, (_, i) => 0x8e9e05c52164694dn + BigInt(i));
+    const settings = {
+      electionTicks: 10,
+      preVote: true,
+      appendBytesMax: 1 << 20,
+      windowAppendsMax: 512,
+      windowBytesMax: Infinity,
+      applyingBytesMax: Infinity,
+      unappliedBytesMax: Infinity,
+      prng: new SeededPrng(seed),
+      logger: silentLogger,
+    };
+    const ports: RaftPorts = {
+      write: () => ++this.#write,
+      writeSnapshot: () => fail("unexpected snapshot", {}),
+      send: (message) => void this.queue.push(message),
+      sendWhenDurable: (acknowledgment) => this.queue.push(acknowledgment) > 0,
+      hasRoom: () => true,
+      sendSnapshot: () => fail("unexpected snapshot", {}),
+      wantsEntriesAhead: () => false,
+      readConfirmed: () => {},
+    };
+    const recovered = {
+      hardState: { term: 0, vote: none, commit: 0 },
+      prevIndex: 0,
+      prevTerm: 0,
+      entries: [],
+      appliedIndex: 0,
+      confState: { ...emptyConfState, voters },
+    };
     for (const id of voters) {
-      const node = new RawNode({
-        id,
-        electionTicks: 10,
-        heartbeatTicks: 1,
-        preVote: true,
-        checkQuorum: true,
-        maxSizePerMessage: 1024 * 1024,
-        maxInflightMessages: 512,
-        maxUncommittedSize: Number.POSITIVE_INFINITY,
-        maxApplyingSize: Number.POSITIVE_INFINITY,
-        asyncStorageWrites: true,
-        prng: this.#prng,
-        initialState: {
-          hardState: null,
-          confState: { ...emptyConfState, voters },
-          prevIndex: 0,
-          prevTerm: 0,
-          entries: [],
-          applied: 0,
-        },
-        snapshot: () => null,
-      });
+      const node = new RaftNode({ ...settings, id }, ports, recovered);
       this.nodes.push(node);
       this.#byId.set(id, node);
     }
     this.leader.campaign();
     this.settle();
-    if (this.leader.role !== Role.Leader) throw new Error("no leader");
+    if (this.leader.role !== "leader") throw new Error("no leader");
   }
 
-  get leader(): RawNode {
+  get leader(): RaftNode {
     return this.nodes[0]!;
   }
 
-  /** Processes Readys and delivers messages until no member has work left. */
+  /** Completes writes, applies entries and delivers messages until no member has work left. */
   settle(): void {
-    for (let busy = true; busy;) {
-      busy = false;
-      for (const node of this.nodes) {
-        if (!node.hasReady()) continue;
-        busy = true;
-        this.#process(node);
+    for (;;) {
+      for (const node of this.nodes) this.#process(node);
+      if (this.queue.length === 0) return;
+      for (const message of this.queue.splice(0)) {
+        const outcome = this.#byId.get(message.to)!.receive(message);
+        if (outcome !== "ok") throw new Error(`message: ${outcome}`);
       }
-      this.#deliver();
     }
   }
 
-  #process(node: RawNode): void {
-    const ready = node.ready();
-    for (const m of ready.messages) this.#queue.push(m);
-    if (ready.append !== null) for (const m of ready.append.responses) this.#queue.push(m);
-    if (ready.apply !== null) {
-      const last = ready.apply.entries.at(-1)!.lastIndex;
-      if (node === this.leader) this.applied = last;
-      for (const m of ready.apply.responses) this.#queue.push(m);
-      if (last - node.firstIndex >= 2 * compactEvery) node.compact(last - compactEvery);
+  #process(node: RaftNode): void {
+    for (;;) {
+      const before = this.#write;
+      node.flush();
+      if (this.#write === before) break;
+      node.durable(this.#write);
     }
-  }
-
-  #deliver(): void {
-    const messages = this.#queue.splice(0);
-    for (const m of messages) {
-      const node = this.#byId.get(m.to)!;
-      const local = m.from === m.to || m.from === localAppendThread || m.from === localApplyThread;
-      const result = local ? node.stepStorageResponse(m) : node.step(m);
-      if (result !== "ok") throw new Error(`step: ${result}`);
-    }
+    const last = node.takeCommitted(false).at(-1)?.lastIndex;
+    if (last === undefined) return;
+    node.applied(last);
+    if (last - node.log.prevIndex > 2 * compactEvery) node.compact(last - compactEvery);
   }
 }
 
@@ -141,7 +131,7 @@ function throughput(members: number, batchEntries: number, inFlight: number): Th
     cluster.settle();
   };
   for (const warmUp = performance.now(); performance.now() - warmUp < 500;) round();
-  const before = cluster.applied;
+  const before = cluster.leader.appliedIndex;
   const cpu = process.cpuUsage();
   const start = performance.now();
   let roundMsMax = 0;
@@ -157,7 +147,7 @@ function throughput(members: number, batchEntries: number, inFlight: number): Th
     last = now;
   }
   const { user, system } = process.cpuUsage(cpu);
-  const entries = cluster.applied - before;
+  const entries = cluster.leader.appliedIndex - before;
   const wallPerSecond = Math.round((1000 * entries) / (performance.now() - start));
   const entriesPerSecond = Math.round((1e6 * entries) / (user + system));
   return { entriesPerSecond, wallPerSecond, roundMsMax, roundCpuMsMax };
@@ -167,17 +157,19 @@ function throughput(members: number, batchEntries: number, inFlight: number): Th
 function heartbeat(): number {
   const cluster = new Cluster(3);
   const follower = cluster.nodes[1]!;
-  const { id } = follower.status();
-  const fields = { to: id, from: follower.lead, term: follower.term, commit: follower.commitIndex };
-  const m = message({ type: MessageType.Heartbeat, ...fields });
+  const { id: to, leader: from, term, commitIndex: commit } = follower;
+  const m: Message = { kind: "heartbeat", from, to, term, commit, context: null, replicatedIndex: 0 };
   const rounds = 1000;
   const perRound = 100;
   const times: number[] = [];
   for (let i = 0; i < rounds * 2; i++) {
     const start = performance.now();
-    for (let j = 0; j < perRound; j++) follower.step(m);
+    for (let j = 0; j < perRound; j++) {
+      follower.receive(m);
+      follower.flush();
+    }
     times.push((performance.now() - start) / perRound);
-    follower.ready();
+    cluster.queue.length = 0;
   }
   const measured = times.slice(rounds).sort((a, b) => a - b);
   return measured[rounds >> 1]! * 1000;

@@ -18,7 +18,7 @@ import type { EtcdError } from "../proto/errors/index.js";
 import { ProcessMetrics, registry } from "../platform/metrics/index.js";
 import { serverVersionText } from "../state/membership/index.js";
 import { auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../platform/native/index.js";
-import { requestTimeoutMs, type EtcdServer } from "../server/index.js";
+import { raftStatusOf, requestTimeoutMs, type EtcdServer } from "../server/index.js";
 import { AuditLog } from "./audit-log.js";
 import { auditRules } from "./audit-rules.js";
 import { debugVars } from "./debug-vars.js";
@@ -223,7 +223,7 @@ class ClientApi implements Api {
     this.#http = new HttpThread({
       data: this.#httpData(),
       metricsTexts: (counts) => this.#metricsTexts(counts),
-      debugVars: () => debugVars(commandLine, this.#server?.core.raft.status() ?? null),
+      debugVars: () => debugVars(commandLine, this.#server === null ? null : raftStatusOf(this.#server.core.raft.node)),
       profiles: (request) => this.#profiles(request),
       earlyRead: (isSerializable) => this.#earlyRead(isSerializable),
       onCallEnded: (callId) => this.#dispatcher?.callEnded(callId),

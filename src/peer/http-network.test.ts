@@ -11,11 +11,13 @@ import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { ErrCompacted, ErrUnhealthy } from "../proto/errors/index.js";
 import type { Member } from "../state/membership/index.js";
 import { Registry } from "../platform/metrics/index.js";
-import { emptyConfState } from "../proto/index.js";
-import { message, MessageType, type Message } from "../raft/index.js";
+import { emptyConfState, encodeRaftMessage } from "../proto/index.js";
+import { message, ofKind } from "./messages.test-support.js";
+import type { Heartbeat, Message, SnapshotMessage } from "../raft/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
 import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+import { MessageType } from "./wire-message.js";
 
 const clusterId = 0xcdf818194e3a8c32n;
 /** No outgoing connection uses this address as its source, so a port that a test releases can be bound again. */
@@ -54,11 +56,12 @@ async function* chunksOf(count: number, isCut = false): AsyncGenerator<Uint8Arra
 class TestMember implements PeerHandler {
   readonly clusterId = clusterId;
   readonly received = new EventLog<Message>();
-  readonly files = new EventLog<{ message: Message; bytes: Buffer }>();
+  readonly files = new EventLog<{ message: SnapshotMessage; bytes: Buffer }>();
   readonly unreachableIds = new EventLog<bigint>();
   readonly removals = new EventLog<true>();
   readonly exitedIds = new EventLog<bigint>();
   readonly lines = new EventLog<string>();
+  readonly warnings: string[] = [];
   readonly requests: PeerRpcRequest[] = [];
   removedIds: readonly bigint[] = [];
   responses: Partial<Record<PeerTopic, PeerRpcResponse>> = {};
@@ -77,7 +80,12 @@ class TestMember implements PeerHandler {
       workTimeoutMs: 180_000,
       idleTimeoutMs: 60_000,
       silenceMs: 60_000,
-      logger: { ...silentLogger, debug: (text) => this.lines.add(text), info: (text) => this.lines.add(text) },
+      logger: {
+        ...silentLogger,
+        debug: (text) => this.lines.add(text),
+        info: (text) => this.lines.add(text),
+        warn: (text) => void this.warnings.push(text),
+      },
       registry: new Registry(),
     });
   }
@@ -91,10 +99,18 @@ class TestMember implements PeerHandler {
     const peerURLs = [`http://${host}:${this.port}`];
     return { id: this.memberId, name: "", peerURLs, clientURLs: [], isLearner: false };
   }
+  send(...messages: Message[]): void {
+    for (const each of messages) this.network.send(each);
+    this.network.flush();
+  }
+  /** Resolves once a heartbeat with this commit index has arrived. */
+  heard(commit: number): Promise<void> {
+    return this.received.until((all) => ofKind("heartbeat", all).some((each) => each.commit === commit));
+  }
   receive(messages: readonly Message[]): void {
     for (const each of messages) this.received.add(each);
   }
-  async receiveSnapshot(each: Message, file: SnapshotBytes): Promise<void> {
+  async receiveSnapshot(each: SnapshotMessage, file: SnapshotBytes): Promise<void> {
     const chunks: Uint8Array[] = [];
     for await (const chunk of file) chunks.push(chunk);
     this.files.add({ message: each, bytes: Buffer.concat(chunks) });
@@ -136,15 +152,15 @@ const pair = async (): Promise<[TestMember, TestMember]> => {
 const connected = async (a: TestMember, b: TestMember): Promise<void> => {
   // Wait for two streams in each direction. Until then, messages go through the pipeline.
   await a.lines.until(() => a.lines.count("established TCP streaming connection with remote peer") >= 4);
-  a.network.send([heartbeat(a, b, 0)]);
+  a.send(heartbeat(a, b, 0));
   await b.received.until((all) => all.length > 0);
 };
-const heartbeat = (a: TestMember, b: TestMember, commit: number): Message =>
-  message({ type: MessageType.Heartbeat, from: a.memberId, to: b.memberId, term: 1, commit });
+const heartbeat = (a: TestMember, b: TestMember, commit: number): Heartbeat =>
+  message("heartbeat", { from: a.memberId, to: b.memberId, term: 1, commit });
 const append = (a: TestMember, b: TestMember, index: number, text: string): Message => {
   const entry = { term: 1, index: index + 1, type: EntryType.Normal, data: Buffer.from(text) };
   const entries = [EntryBatch.single(entry)];
-  return message({ type: MessageType.App, from: a.memberId, to: b.memberId, term: 1, logTerm: 1, index, entries });
+  return message("append", { from: a.memberId, to: b.memberId, term: 1, prevTerm: 1, prevIndex: index, entries });
 };
 
 /** A TCP proxy in front of a peer port. `rewrite` changes the first bytes of each connection. */
@@ -164,6 +180,12 @@ async function proxyTo(port: number, rewrite = (head: string): string => head) {
   return {
     url: `http://${host}:${(server.address() as AddressInfo).port}`,
     accepted: () => sockets.length / 2,
+    /** Stops reading what the peer port sends, until the result is called. */
+    stall: (): (() => void) => {
+      const upstreams = sockets.filter((_, i) => i % 2 === 1);
+      for (const upstream of upstreams) upstream.unpipe().pause();
+      return () => upstreams.forEach((upstream, i) => upstream.pipe(sockets[2 * i]!));
+    },
     disconnect,
     close: () => (server.close(), disconnect()),
   };
@@ -178,7 +200,7 @@ async function startLost(id: bigint, at: TestMember): Promise<TestMember> {
   return lost;
 }
 
-const isAppend = ({ type }: Message): boolean => type === MessageType.App;
+const droppedText = "dropped internal Raft message since sending buffer is full";
 
 /** The identity headers of an etcd member. */
 const etcdHeaders = {
@@ -192,15 +214,24 @@ after(async () => {
 });
 
 describe("members on real sockets", () => {
+  test("drops a snapshot message that arrives without its file", async () => {
+    const [a, b] = await pair();
+    await connected(a, b);
+    const snapshot = { index: 9, term: 1, confState: emptyConfState, data: new Uint8Array(0) };
+    a.send(message("snapshot", { from: a.memberId, to: b.memberId, snapshot }), heartbeat(a, b, 1));
+    await b.heard(1);
+    assert.deepEqual(ofKind("snapshot", b.received.all), []);
+  });
+
   test("delivers messages once and in order, even many in one turn", async () => {
     const [a, b] = await pair();
     await connected(a, b);
     const count = 3000;
-    for (let index = 1; index <= count; index++) a.network.send([append(a, b, index, `value ${index}`)]);
-    await b.received.until((all) => all.filter(isAppend).length >= count);
-    const appends = b.received.all.filter(isAppend);
+    for (let index = 1; index <= count; index++) a.send(append(a, b, index, `value ${index}`));
+    await b.received.until((all) => ofKind("append", all).length >= count);
+    const appends = ofKind("append", b.received.all);
     assert.deepEqual(
-      appends.map(({ index }) => index),
+      appends.map(({ prevIndex }) => prevIndex),
       Array.from({ length: count }, (_, i) => i + 1),
     );
     assert.equal(Buffer.from(appends[41]!.entries[0]!.bytes).toString(), "value 42");
@@ -214,12 +245,12 @@ describe("members on real sockets", () => {
     await b.network.close();
     await a.exitedIds.until((all) => all.includes(b.memberId));
     const { port } = b;
-    a.network.send([heartbeat(a, b, 1)]);
+    a.send(heartbeat(a, b, 1));
     await a.unreachableIds.until((all) => all.includes(b.memberId));
     const restarted = await start(2n, port);
     restarted.network.setMembers([a.member]);
-    const sending = setInterval(() => a.network.send([heartbeat(a, restarted, 7)]), 20);
-    await restarted.received.until((all) => all.some(({ commit }) => commit === 7));
+    const sending = setInterval(() => a.send(heartbeat(a, restarted, 7)), 20);
+    await restarted.heard(7);
     clearInterval(sending);
   });
 
@@ -256,7 +287,7 @@ describe("members on real sockets", () => {
     a.network.setMembers([b.member]);
     b.network.setMembers([{ ...a.member, peerURLs: [proxy.url] }]);
     await connected(a, b);
-    a.network.send([append(a, b, 0, "through the proxy"), heartbeat(a, b, 9)]);
+    a.send(append(a, b, 0, "through the proxy"), heartbeat(a, b, 9));
     await b.received.until((all) => all.length >= 3);
     assert.equal(b.lines.count("peer deactivated again"), 0);
   });
@@ -290,7 +321,7 @@ describe("members on real sockets", () => {
     leader.handleRequest = (_request, done) => held.add(() => done({ value: 9 } as never));
     follower.network.sendRequest(leader.member, { topic: "renewLease", id: 1n }, (each) => responses.add(each));
     await held.until((all) => all.length === 1);
-    relay.network.send([{ ...heartbeat(leader, follower, 0), reject: true }]);
+    relay.send({ ...heartbeat(leader, follower, 0), link: { isBroken: true, session: 0, expectedNumber: 0 } });
     await responses.until((all) => all.length === 1);
     held.all[0]!();
     await responses.until((all) => all.length === 2);
@@ -307,8 +338,8 @@ describe("members on real sockets", () => {
     started.push(restarted.network);
     restarted.network.attach(restarted);
     restarted.network.setMembers([a.member]);
-    restarted.network.send([heartbeat(restarted, a, 7)]);
-    await a.received.until((all) => all.some(({ commit }) => commit === 7));
+    restarted.send(heartbeat(restarted, a, 7));
+    await a.heard(7);
     const failedDials = a.lines.count("peer deactivated again");
     await a.lines.until(() => a.lines.count("peer deactivated again") >= failedDials + 6);
     assert.deepEqual(a.exitedIds.all, [2n]);
@@ -323,8 +354,8 @@ describe("members on real sockets", () => {
       b.network.attach(b);
       a.network.setMembers([{ ...b.member, peerURLs: [`unix://${path}`] }]);
       const commit = b.received.all.length + 1;
-      a.network.send([heartbeat(a, b, commit)]);
-      await b.received.until((all) => all.some((each) => each.commit === commit));
+      a.send(heartbeat(a, b, commit));
+      await b.heard(commit);
     }
   });
 
@@ -339,31 +370,84 @@ describe("members on real sockets", () => {
     await connected(a, b);
     const large = "x".repeat(1 << 20);
     for (let index = 1; index <= 100; index++)
-      a.network.send([{ ...append(a, b, index, large), to: 3n }, heartbeat(a, b, index)]);
-    await b.received.until((all) => all.some(({ commit }) => commit === 100));
-    assert.ok(a.unreachableIds.all.includes(3n), "dropped messages are reported to Raft");
+      a.send({ ...append(a, b, index, large), to: 3n }, heartbeat(a, b, index));
+    await b.heard(100);
+    assert.deepEqual([a.network.hasRoom(3n), a.network.hasRoom(2n)], [false, true]);
+    assert.ok(a.warnings.includes(droppedText));
     a.network.setMembers([b.member]);
     mute.close();
+  });
+
+  test("has no room for appends while a peer does not read, and loses none of those that it had room for", async (t) => {
+    const [a, b] = [await start(1n), await start(2n)];
+    const proxy = await proxyTo(a.port);
+    t.after(proxy.close);
+    a.network.setMembers([b.member]);
+    b.network.setMembers([{ ...a.member, peerURLs: [proxy.url] }]);
+    await connected(a, b);
+    assert.equal(a.network.hasRoom(3n), false, "it is not a peer");
+    const resume = proxy.stall();
+    const large = "x".repeat(1 << 20);
+    let count = 0;
+    for (; a.network.hasRoom(2n); await setImmediate()) {
+      assert.ok(count < 100, "the buffer is not bounded");
+      a.send(append(a, b, count++, large));
+    }
+    assert.ok(count >= 16, `room for only ${count} MiB`);
+    a.send(heartbeat(a, b, 9));
+    resume();
+    await b.heard(9);
+    await b.received.until((all) => ofKind("append", all).length === count);
+    assert.equal(a.network.hasRoom(2n), true);
+    a.send(append(a, b, count++, "resumed"));
+    await b.received.until((all) => ofKind("append", all).length === count);
+    assert.deepEqual(
+      ofKind("append", b.received.all).map(({ prevIndex }) => prevIndex),
+      Array.from({ length: count }, (_, i) => i),
+    );
+    assert.deepEqual([a.warnings.includes(droppedText), a.unreachableIds.all], [false, []]);
+  });
+
+  test("delivers what was flushed just before a peer is removed, or the network is closed", async () => {
+    for (const isRemoved of [true, false]) {
+      const [a, b] = await pair();
+      await connected(a, b);
+      a.send(append(a, b, 0, "last"));
+      if (isRemoved) a.network.setMembers([]);
+      else await a.network.close();
+      await b.received.until((all) => ofKind("append", all).length === 1);
+    }
+  });
+
+  test("drops a posted message of a type that members do not exchange", async () => {
+    const [a, b] = await pair();
+    for (const type of [0, 10, 19, 99, MessageType.TimeoutNow]) {
+      const body = encodeRaftMessage({ type, from: 1n, to: 2n, term: 2 });
+      const post = request({ host, port: b.port, path: "/raft", headers: etcdHeaders, method: "POST", agent: false });
+      const [response] = (await once(post.end(body), "response")) as [IncomingMessage];
+      assert.equal(response.resume().statusCode, 204);
+    }
+    assert.deepEqual(b.received.all, [message("timeoutNow", { from: a.memberId, to: b.memberId })]);
   });
 
   test("delivers a snapshot's complete file after its message", async () => {
     const [a, b] = await pair();
     const chunks = Array.from({ length: 64 }, (_, i) => Buffer.alloc(100_000, i));
     const snapshot = { index: 9, term: 1, confState: { ...emptyConfState, voters: [1n] }, data: Buffer.from("{}") };
-    const sent = message({ type: MessageType.Snap, from: 1n, to: 2n, term: 1, snapshot });
+    const sent = message("snapshot", { from: 1n, to: 2n, term: 1, snapshot });
     const file = (async function* () {
       yield* chunks;
     })();
     assert.equal(await new Promise((resolve) => a.network.sendSnapshot(sent, file, resolve)), null);
     const [got] = b.files.all;
-    assert.equal(got!.message.snapshot!.index, 9);
+    assert.equal(got!.message.snapshot.index, 9);
     assert.ok(got!.bytes.equals(Buffer.concat(chunks)));
   });
 
   test("notifies a removed member of its removal, and ignores its messages", async () => {
     const [a, b] = await pair();
     b.removedIds = [1n];
-    a.network.send([heartbeat(a, b, 1)]);
+    a.send(heartbeat(a, b, 1));
     await a.removals.until((all) => all.length > 0);
     assert.deepEqual(b.received.all, []);
   });
@@ -372,7 +456,7 @@ describe("members on real sockets", () => {
     const [a, b] = await pair();
     const missed = { ...b.member, id: 3n };
     a.network.setMembers([missed]);
-    a.network.send([{ ...heartbeat(a, b, 1), to: missed.id }]);
+    a.send({ ...heartbeat(a, b, 1), to: missed.id });
     await a.unreachableIds.until((all) => all.includes(missed.id));
     assert.deepEqual([a.removals.all, b.received.all], [[], []]);
     // Respond as an etcd member does.
@@ -382,9 +466,17 @@ describe("members on real sockets", () => {
     await once(etcd, "listening");
     const peerURLs = [`http://${host}:${(etcd.address() as AddressInfo).port}`];
     a.network.setMembers([{ ...missed, id: 4n, peerURLs }]);
-    a.network.send([{ ...heartbeat(a, b, 1), to: 4n }]);
+    a.send({ ...heartbeat(a, b, 1), to: 4n });
     await a.unreachableIds.until((all) => all.includes(4n));
     assert.deepEqual(a.removals.all, []);
+  });
+
+  test("reports a peer with an unusable URL as unreachable only after Raft has finished sending", async () => {
+    const a = await start(1n);
+    a.network.setMembers([{ ...a.member, id: 2n, peerURLs: [`http://${host}:99999`] }]);
+    a.send(message("heartbeat", { from: 1n, to: 2n }));
+    assert.equal(a.unreachableIds.all.length, 0);
+    await a.unreachableIds.until((all) => all.includes(2n));
   });
 
   test("can reach a previous member that still sends requests, but does not count it as active", async () => {
@@ -393,7 +485,7 @@ describe("members on real sockets", () => {
     b.network.setMembers([]);
     b.network.notePeerUrls(a.memberId, a.member.peerURLs);
     const snapshot = { index: 9, term: 1, confState: emptyConfState, data: Buffer.from("{}") };
-    const sent = message({ type: MessageType.Snap, from: 2n, to: 1n, term: 1, snapshot });
+    const sent = message("snapshot", { from: 2n, to: 1n, term: 1, snapshot });
     const file = (async function* () {
       yield Buffer.from("state");
     })();

@@ -6,7 +6,7 @@ import type { Logger } from "../platform/base/index.js";
 import { memberIdText, type Member } from "../state/membership/index.js";
 import type { Registry } from "../platform/metrics/index.js";
 import { PeerSockets, type WalHandle } from "../platform/native/index.js";
-import type { Message } from "../raft/index.js";
+import type { Acknowledgment, Message } from "../raft/index.js";
 import type { TlsFiles } from "../platform/tls/index.js";
 import { CallerCheck } from "./caller-check.js";
 import { OwnRequests } from "./caller-proof.js";
@@ -66,6 +66,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   readonly #sockets = new PeerSockets(() => this.#deliver());
   readonly #keepAliveTimer: NodeJS.Timeout;
   readonly #peers = new Map<bigint, RemotePeer>();
+  readonly #unflushed: RemotePeer[] = [];
   #member: PeerHandler | null = null;
   #local: LocalMember | null = null;
   /** Messages from the streams that have not been delivered yet. */
@@ -125,10 +126,19 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     }
   }
 
-  send(messages: readonly Message[]): void {
-    for (let i = 0; i < messages.length; i++) this.#peers.get(messages[i]!.to)?.send(messages[i]!);
-    // All messages for one stream share one write.
-    for (let i = 0; i < messages.length; i++) this.#peers.get(messages[i]!.to)?.flush();
+  send(message: Message): void {
+    const peer = this.#peers.get(message.to);
+    if (peer === undefined) return;
+    peer.send(message);
+    if (!this.#unflushed.includes(peer)) this.#unflushed.push(peer);
+  }
+
+  flush(): void {
+    while (this.#unflushed.length > 0) this.#unflushed.shift()!.flush();
+  }
+
+  hasRoom(id: bigint): boolean {
+    return this.#peers.get(id)?.hasRoom === true;
   }
 
   followWal(wal: WalHandle): void {
@@ -136,11 +146,9 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     this.#followsWal = true;
   }
 
-  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean {
+  acknowledgeWhenDurable(acknowledgment: Acknowledgment, walToken: number): boolean {
     const peer = this.#peers.get(acknowledgment.to);
-    return (
-      this.#followsWal && peer !== undefined && peer.acknowledgeWhenDurable(acknowledgment, walToken, canCommitWait)
-    );
+    return this.#followsWal && peer !== undefined && peer.acknowledgeWhenDurable(acknowledgment, walToken);
   }
 
   sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void {
@@ -168,7 +176,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
 
   posted(message: Message): void {
     const sender = this.#peers.get(message.from);
-    if (sender === undefined) this.#received.push(message);
+    if (sender === undefined) this.#queue(message);
     else sender.receive(message);
     this.#deliver();
   }
@@ -239,6 +247,11 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     }
   }
 
+  #queue(message: Message): void {
+    // Raft would replace its log with a snapshot whose file has not arrived, and the member could not start again.
+    if (message.kind !== "snapshot") this.#received.push(message);
+  }
+
   #deliver(): void {
     const messages = this.#received;
     if (messages.length === 0) return;
@@ -267,7 +280,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       peerUrls,
       handler: this.#member!,
       peers: this.#peers,
-      onMessage: (message) => this.#received.push(message),
+      onMessage: (message) => this.#queue(message),
       sockets: this.#sockets,
       dialer: this.#dialer,
       agent: this.#agent,

@@ -28,4 +28,3 @@ export type {
   PeerRpcRequest,
   PeerTopic,
 } from "./peer-rpc.js";
-export { CommitIndexCoalescer, withCommitCanWait } from "./commit-index-coalescer.js";

@@ -16,8 +16,9 @@ import {
   type RaftMessage,
   type RaftMessageInit,
 } from "../proto/index.js";
-import { blankMessage, none, type Message, type MessageType, type Snapshot } from "../raft/index.js";
+import { none, type Snapshot } from "../raft/index.js";
 import { entriesBytesMax, EntryCollector, entrySize, positionOf, writeEntry } from "./entry-codec.js";
+import { blankMessage, type WireMessage } from "./wire-message.js";
 
 const typeTag = 0x08;
 const toTag = 0x10;
@@ -35,7 +36,7 @@ const contextTag = 0x62;
 const fixedBytesMax = 10 * 11;
 
 /** Returns an upper bound on the encoded size of a message. */
-export function messageBytesMax({ entries, snapshot, context }: Message): number {
+export function messageBytesMax({ entries, snapshot, context }: WireMessage): number {
   const snapshotBytes = snapshot === null ? 0 : sizeRaftMessage(snapshotField(snapshot));
   return fixedBytesMax + entriesBytesMax(entries) + snapshotBytes + (context === null ? 0 : context.length);
 }
@@ -58,7 +59,7 @@ export class MessageEncoder {
   #addresses = new Uint8Array(0);
 
   /** Encodes `m` at offset `at`, and returns the end offset. `into` must have space for `messageBytesMax(m)`. */
-  write(m: Message, into: Uint8Array, at: number): number {
+  write(m: WireMessage, into: Uint8Array, at: number): number {
     into[at++] = typeTag;
     into[at++] = m.type;
     if (m.to !== this.#to || m.from !== this.#from) this.#encodeAddresses(m);
@@ -85,7 +86,7 @@ export class MessageEncoder {
     return at + context.length;
   }
 
-  #encodeAddresses({ to, from }: Message): void {
+  #encodeAddresses({ to, from }: WireMessage): void {
     const fields = { to: to === none ? undefined : to, from: from === none ? undefined : from };
     this.#to = to;
     this.#from = from;
@@ -94,7 +95,7 @@ export class MessageEncoder {
   }
 }
 
-export function encodeMessage(m: Message): Uint8Array {
+export function encodeMessage(m: WireMessage): Uint8Array {
   const bytes = new Uint8Array(messageBytesMax(m));
   return bytes.subarray(0, new MessageEncoder().write(m, bytes, 0));
 }
@@ -123,14 +124,14 @@ export class MessageDecoder {
   readonly #from = new IdReader();
 
   /** Decodes `bytes[start, end)`. Throws ProtoError if it is malformed. */
-  read(bytes: Uint8Array, start: number, end: number): Message {
+  read(bytes: Uint8Array, start: number, end: number): WireMessage {
     const cursor = this.#cursor;
     const m = blankMessage(0, none, none, 0);
     let hasSnapshot = false;
     cursor.reset(bytes, start, end);
     while (cursor.next()) {
       const { tag } = cursor;
-      if (tag === typeTag) m.type = cursor.low as MessageType;
+      if (tag === typeTag) m.type = cursor.low;
       else if (tag === toTag) m.to = this.#to.read(cursor);
       else if (tag === fromTag) m.from = this.#from.read(cursor);
       else if (tag === termTag) m.term = positionOf(cursor);
@@ -150,7 +151,7 @@ export class MessageDecoder {
 }
 
 /** Decodes a message. Throws ProtoError if it is malformed. */
-export function decodeMessage(bytes: Uint8Array): Message {
+export function decodeMessage(bytes: Uint8Array): WireMessage {
   return new MessageDecoder().read(bytes, 0, bytes.length);
 }
 

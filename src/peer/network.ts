@@ -4,7 +4,7 @@
  */
 import type { WalHandle } from "../platform/native/index.js";
 import type { Member } from "../state/membership/index.js";
-import type { Message } from "../raft/index.js";
+import type { Acknowledgment, Message, SnapshotMessage } from "../raft/index.js";
 import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 /**
@@ -24,21 +24,21 @@ export interface PeerNetwork {
   announceFounder(founder: Founder): void;
   /** Sets the peers to connect to. Called at startup and after each membership change. */
   setMembers(peers: readonly Member[]): void;
-  /**
-   * Sends Raft messages, other than MsgSnap, in order. Messages that cannot be sent are dropped and reported through
-   * `PeerHandler.unreachable`. The array is not retained, and the messages must not be modified.
-   */
-  send(messages: readonly Message[]): void;
+  /** Queues a Raft message, other than a snapshot, for the next `flush`. It is dropped if there is no room for it. */
+  send(message: Message): void;
+  /** Sends the queued messages in order, with one write for each stream. */
+  flush(): void;
+  /** Returns whether there is room for an append to peer `id`. */
+  hasRoom(id: bigint): boolean;
   /** Sets the WAL whose tokens `acknowledgeWhenDurable` refers to. */
   followWal(wal: WalHandle): void;
   /**
-   * Has the WAL's thread send a MsgAppResp as soon as the write numbered `walToken` is durable, without waking this
-   * thread. Returns false if that is not possible now; the caller must then send it. With `canCommitWait`, the leader may
-   * delay telling this member that the entries are committed.
+   * Has the WAL's thread send an acknowledgment as soon as the write numbered `walToken` is durable, without waking this
+   * thread. Returns false if that is not possible now; the caller must then send it.
    */
-  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean;
+  acknowledgeWhenDurable(acknowledgment: Acknowledgment, walToken: number): boolean;
   /** Sends a MsgSnap with its snapshot file. `done` receives null if the peer has accepted both. */
-  sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void;
+  sendSnapshot(message: SnapshotMessage, file: SnapshotBytes, done: (error: Error | null) => void): void;
   /**
    * Sends a peer RPC to a member's peer URLs. The member's ID need not be known yet. For a lease RPC, `done` receives
    * null when the route to the member changes, and is called again if the response still arrives.
@@ -98,10 +98,10 @@ export interface PeerHandler {
    * Handles a MsgSnap and its file. Resolves once the file is on disk and Raft has received the message. Rejects if the
    * file is invalid or the disk is full, and the sender may then retry.
    */
-  receiveSnapshot(message: Message, file: SnapshotBytes): Promise<void>;
+  receiveSnapshot(message: SnapshotMessage, file: SnapshotBytes): Promise<void>;
   /** Opens the current database for a peer that has lost its own. Rejects if that is not possible. */
   openStore(): Promise<SnapshotBytes>;
-  /** Called when messages to `id` were lost, because the peer is unreachable or its send buffer is full. */
+  /** Called when messages to `id` were lost, because the peer is unreachable. Never called from `send`. */
   unreachable(id: bigint): void;
   /** Called when etcd-ts peer `id` appears to have exited: its connections and its port are closed. */
   peerExited(id: bigint): void;

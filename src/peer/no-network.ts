@@ -25,12 +25,16 @@ export class NoNetwork implements PeerNetwork {
     return false;
   }
 
-  send(messages: readonly Message[]): void {
-    for (const { to } of messages) {
-      if (this.#warned.has(to)) continue;
-      this.#warned.add(to);
-      this.#logger.warn("dropped messages to a peer: peer networking is disabled", { to: memberIdText(to) });
-    }
+  send({ to }: Message): void {
+    if (this.#warned.has(to)) return;
+    this.#warned.add(to);
+    this.#logger.warn("dropped messages to a peer: peer networking is disabled", { to: memberIdText(to) });
+  }
+
+  flush(): void {}
+
+  hasRoom(): boolean {
+    return true;
   }
 
   sendSnapshot({ to }: Message, _file: SnapshotBytes, done: (error: Error | null) => void): void {

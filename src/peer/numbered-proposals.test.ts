@@ -2,28 +2,29 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch, EntryType, SeededPrng } from "../platform/base/index.js";
-import { message, MessageType, type Message } from "../raft/index.js";
+import { message } from "./messages.test-support.js";
+import type { Heartbeat, Proposal } from "../raft/index.js";
 import { ProposalFilter, ProposalSender } from "./numbered-proposals.js";
 
 const timeoutMs = 7000;
 
-function proposal(id: number): Message {
+function proposal(id: number): Proposal {
   const data = Buffer.from(String(id));
   const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data })];
-  return message({ type: MessageType.Prop, from: 2n, to: 1n, entries });
+  return message("proposal", { from: 2n, to: 1n, entries });
 }
 
-const idOf = ({ entries }: Message): number => Number(Buffer.from(entries[0]!.bytes).toString());
-const heartbeat = (term: number): Message => message({ type: MessageType.Heartbeat, from: 1n, to: 2n, term });
+const idOf = ({ entries }: Proposal): number => Number(Buffer.from(entries[0]!.bytes).toString());
+const heartbeat = (term: number): Heartbeat => message("heartbeat", { from: 1n, to: 2n, term });
 
-function deliver(sender: ProposalSender, each: Message, nowMs = 0): void {
+function deliver(sender: ProposalSender, each: Heartbeat, nowMs = 0): void {
   sender.noteTerm(each.term);
   sender.noteHeartbeat(each, nowMs);
 }
 
 function connected(): [ProposalSender, ProposalFilter] {
   const [sender, filter] = [new ProposalSender(timeoutMs), new ProposalFilter(11)];
-  deliver(sender, filter.confirmIn(heartbeat(1)));
+  deliver(sender, filter.confirmIn(heartbeat(1), false));
   return [sender, filter];
 }
 
@@ -31,21 +32,21 @@ test("a follower retains proposals until the leader confirms them, and the leade
   const [sender, filter] = connected();
   const sent = [1, 2, 3].map((id) => sender.number(proposal(id), 0));
   assert.deepEqual([filter.accept(sent[0]!), filter.accept(sent[2]!)], [proposal(1), proposal(3)]);
-  deliver(sender, filter.confirmIn(heartbeat(1)));
+  deliver(sender, filter.confirmIn(heartbeat(1), false));
   assert.deepEqual(
     sender.unconfirmed.map((each) => filter.accept(each)),
     [proposal(2), null],
   );
-  deliver(sender, filter.confirmIn(heartbeat(1)));
+  deliver(sender, filter.confirmIn(heartbeat(1), false));
   assert.deepEqual(sender.unconfirmed, []);
 });
 
 test("a lost proposal is abandoned after the request timeout, and does not delay later confirmations", () => {
   const [sender, filter] = connected();
   const lost = sender.number(proposal(1), 0);
-  deliver(sender, filter.confirmIn(heartbeat(1)), timeoutMs + 1);
+  deliver(sender, filter.confirmIn(heartbeat(1), false), timeoutMs + 1);
   assert.deepEqual(filter.accept(sender.number(proposal(2), timeoutMs + 1)), proposal(2));
-  deliver(sender, filter.confirmIn(heartbeat(1)), timeoutMs + 2);
+  deliver(sender, filter.confirmIn(heartbeat(1), false), timeoutMs + 2);
   assert.deepEqual([sender.unconfirmed, filter.accept(lost)], [[], null]);
 });
 
@@ -64,7 +65,7 @@ test("the proposals of a restarted follower are not mistaken for those of its pr
     if (id !== 1) filter.accept(sent);
   }
   const restarted = new ProposalSender(timeoutMs);
-  deliver(restarted, filter.confirmIn(heartbeat(1)));
+  deliver(restarted, filter.confirmIn(heartbeat(1), false));
   for (let id = 5; id < 10; id++) assert.deepEqual(filter.accept(restarted.number(proposal(id), 0)), proposal(id));
 });
 
@@ -72,18 +73,18 @@ test("no proposal is accepted twice under random loss, delay, duplication and re
   const prng = new SeededPrng(1);
   let [sender, filter] = connected();
   let [term, duplicates] = [1, 0];
-  const inFlight: Message[] = [];
+  const inFlight: (Heartbeat | Proposal)[] = [];
   const accepted = new Set<number>();
   for (let step = 0; step < 100_000; step++) {
     const action = prng.uint32() % 200;
     if (action === 0) sender = new ProposalSender(timeoutMs);
     else if (action === 1) filter = new ProposalFilter(100 + ++term);
     else if (action < 6) inFlight.push(...sender.unconfirmed);
-    else if (action < 25) inFlight.push(filter.confirmIn(heartbeat(term)));
+    else if (action < 25) inFlight.push(filter.confirmIn(heartbeat(term), false));
     else if (action < 65) inFlight.push(sender.number(proposal(step), step));
     else if (inFlight.length > 0) {
-      const [each] = inFlight.splice(prng.uint32() % inFlight.length, 1) as [Message];
-      if (each.type === MessageType.Heartbeat) deliver(sender, each, step);
+      const each = inFlight.splice(prng.uint32() % inFlight.length, 1)[0]!;
+      if (each.kind === "heartbeat") deliver(sender, each, step);
       else if (action < 80) continue;
       else if (filter.accept(each) === null) duplicates += Number(accepted.has(idOf(each)));
       else assert.notEqual(accepted.size, accepted.add(idOf(each)).size, `step ${step}`);

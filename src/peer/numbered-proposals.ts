@@ -2,10 +2,8 @@
  * Lets a follower send its proposals to the leader again after a connection has failed. Raft would append a duplicated
  * proposal twice, so the follower numbers them, and the leader accepts each number once.
  *
- * The numbers travel in fields that Raft does not use in these messages, and that etcd ignores:
- *
- *   MsgHeartbeat   logTerm: the session     rejectHint: the lowest number that the leader still expects
- *   MsgProp        logTerm: the session     index: the number     commit: the lowest number that the follower retains
+ * A heartbeat states the leader's session, and the lowest number that it still expects. A proposal states the session,
+ * its number, and the lowest number that the follower retains.
  *
  * A session is a random ID of one `ProposalFilter`. A leader that has restarted does not know what it accepted before,
  * and therefore drops the proposals of other sessions.
@@ -13,14 +11,15 @@
  * Thread: main. Has no I/O or timers. Invariant: a numbered proposal is accepted at most once.
  */
 import { bufferBytes, Fifo } from "../platform/base/index.js";
-import type { Message } from "../raft/index.js";
+import type { Heartbeat, Proposal } from "../raft/index.js";
 
 /** Limits on the proposals that a follower retains. Beyond them, the oldest can no longer be resent. */
 const retainedMax = 1 << 16;
 const retainedBytesMax = bufferBytes(64 << 20);
 
 interface Retained {
-  readonly proposal: Message;
+  readonly proposal: Proposal;
+  readonly number: number;
   readonly bytes: number;
   readonly sentMs: number;
 }
@@ -41,7 +40,7 @@ export class ProposalSender {
   }
 
   /** The proposals that may not have arrived. */
-  get unconfirmed(): Message[] {
+  get unconfirmed(): Proposal[] {
     return Array.from({ length: this.#retained.length }, (_, i) => this.#retained.at(i)!.proposal);
   }
 
@@ -51,14 +50,21 @@ export class ProposalSender {
   }
 
   /** Returns the message to send for a proposal of this member. */
-  number(proposal: Message, nowMs: number): Message {
+  number(proposal: Proposal, nowMs: number): Proposal {
     if (this.#session === 0) return proposal;
     const bytes = proposal.entries.reduce((sum, batch) => sum + batch.bytes.length, 0);
     this.#dropWhile(() => this.#retained.length >= retainedMax || this.#retainedBytes + bytes > retainedBytesMax);
-    const index = this.#next++;
-    const commit = this.#retained.first?.proposal.index ?? index;
-    const numbered = { ...proposal, logTerm: this.#session, index, commit };
-    this.#retained.push({ proposal: numbered, bytes, sentMs: nowMs });
+    const number = this.#next++;
+    const retainedFrom = this.#retained.first?.number ?? number;
+    const numbering = { session: this.#session, number, retainedFrom };
+    const numbered: Proposal = {
+      kind: "proposal",
+      from: proposal.from,
+      to: proposal.to,
+      entries: proposal.entries,
+      numbering,
+    };
+    this.#retained.push({ proposal: numbered, number, bytes, sentMs: nowMs });
     this.#retainedBytes += bytes;
     return numbered;
   }
@@ -72,14 +78,15 @@ export class ProposalSender {
   }
 
   /** Must be called for each heartbeat from the peer, after `noteTerm`. */
-  noteHeartbeat({ term, logTerm: session, rejectHint: expected }: Message, nowMs: number): void {
-    if (term < this.#term || session === 0) return;
+  noteHeartbeat({ term, link }: Heartbeat, nowMs: number): void {
+    if (term < this.#term || link === undefined || link.session === 0) return;
+    const { session, expectedNumber: expected } = link;
     if (session !== this.#session) {
       this.#startSession(session);
       // Skip the numbers that this member may have used before it restarted.
       this.#next = Math.max(this.#next, expected + 2 * retainedMax);
     }
-    this.#dropWhile(({ proposal, sentMs }) => proposal.index < expected || nowMs - sentMs > this.#timeoutMs);
+    this.#dropWhile(({ number, sentMs }) => number < expected || nowMs - sentMs > this.#timeoutMs);
   }
 
   #startSession(session: number): void {
@@ -108,15 +115,15 @@ export class ProposalFilter {
     this.#session = session;
   }
 
-  /** Returns a heartbeat that tells the follower which proposals have arrived. */
-  confirmIn(heartbeat: Message): Message {
-    return { ...heartbeat, logTerm: this.#session, rejectHint: this.#expected };
+  /** Returns a heartbeat that tells the follower which proposals have arrived, and whether the direct link is broken. */
+  confirmIn(heartbeat: Heartbeat, isBroken: boolean): Heartbeat {
+    return { ...heartbeat, link: { isBroken, session: this.#session, expectedNumber: this.#expected } };
   }
 
   /** Returns the proposal without its number, or null if it must be dropped. */
-  accept(proposal: Message): Message | null {
-    const { logTerm: session, index: number, commit: retainedFrom } = proposal;
-    if (session === 0) return proposal;
+  accept(proposal: Proposal): Proposal | null {
+    if (proposal.numbering === undefined) return proposal;
+    const { session, number, retainedFrom } = proposal.numbering;
     if (session !== this.#session || number < this.#expected || this.#accepted.has(number)) return null;
     if (number - retainedFrom >= retainedMax) return null;
     this.#accepted.add(number);
@@ -125,6 +132,6 @@ export class ProposalFilter {
       for (const earlier of this.#accepted) if (earlier < retainedFrom) this.#accepted.delete(earlier);
     }
     while (this.#accepted.delete(this.#expected)) this.#expected++;
-    return { ...proposal, logTerm: 0, index: 0, commit: 0 };
+    return { kind: "proposal", from: proposal.from, to: proposal.to, entries: proposal.entries };
   }
 }

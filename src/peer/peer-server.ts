@@ -10,10 +10,11 @@ import type { Logger } from "../platform/base/index.js";
 import type { PeerSockets } from "../platform/native/index.js";
 import { compareMajorMinor, memberIdText, parseVersion, serverVersionText } from "../state/membership/index.js";
 import { ProtoError } from "../proto/index.js";
-import { MessageType, type Message } from "../raft/index.js";
+import type { Message } from "../raft/index.js";
 import type { CallerCheck } from "./caller-check.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { decodeMessage } from "./message-codec.js";
+import { fromWire, type WireMessage } from "./wire-message.js";
 import { fromLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler } from "./network.js";
 import type { PeerAddress } from "./peer-address.js";
@@ -329,16 +330,17 @@ export class PeerServer {
 
   async #message(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
     const body = await wholeBody(request, messageBytesMax);
-    const message = decoded(body);
+    const wire = decoded(body);
     const { metrics } = this.#options;
-    if (message === null) {
+    if (wire === null) {
       metrics.receivedFailures.with({ From: request.socket.remoteAddress ?? "" }).inc();
       return errorResponse(400, "error unmarshalling raft message");
     }
-    metrics.receivedBytes.with(fromLabel(message.from)).inc(body.length);
-    const rejection = this.#checkAddressing(member, message);
+    metrics.receivedBytes.with(fromLabel(wire.from)).inc(body.length);
+    const rejection = this.#checkAddressing(member, wire);
     if (rejection !== null) return rejection;
-    this.#options.streams.posted(message);
+    const message = fromWire(wire);
+    if (message !== null) this.#options.streams.posted(message);
     return { status: 204, body: "" };
   }
 
@@ -346,7 +348,7 @@ export class PeerServer {
    * Returns an error response if the sender was removed or the message is addressed to another member. Only the first
    * case may use status 403, because etcd members interpret any 403 as their own removal.
    */
-  #checkAddressing(member: PeerHandler, { from, to }: Message): PeerResponse | null {
+  #checkAddressing(member: PeerHandler, { from, to }: WireMessage): PeerResponse | null {
     const type = "application/json";
     if (member.isRemoved(from)) return { status: 403, type, body: removedSender };
     return to === member.memberId ? null : { status: 412, type, body: wrongReceiver };
@@ -359,12 +361,13 @@ export class PeerServer {
     const head = decoded(await body.head());
     if (head === null) return errorResponse(400, "failed to decode raft message");
     const from = fromLabel(head.from);
-    if (head.type !== MessageType.Snap) return errorResponse(400, "wrong raft message type");
+    const message = fromWire(head);
+    if (message?.kind !== "snapshot") return errorResponse(400, "wrong raft message type");
     const rejection = this.#checkAddressing(member, head);
     if (rejection !== null) return rejection;
     metrics.snapshotsReceiving.with(from).inc();
     try {
-      await member.receiveSnapshot(head, body.file());
+      await member.receiveSnapshot(message, body.file());
       metrics.receivedBytes.with(from).inc(body.bytes);
       metrics.snapshotsReceived.with(from).inc();
       metrics.snapshotReceiveSeconds.with(from).observe((performance.now() - startMs) / 1000);
@@ -398,7 +401,7 @@ const streamHeaders = ({ clusterId, guard }: PeerHandler) => ({
   "X-Accel-Buffering": "no",
 });
 
-function decoded(bytes: Uint8Array): Message | null {
+function decoded(bytes: Uint8Array): WireMessage | null {
   try {
     return decodeMessage(bytes);
   } catch (error) {

@@ -13,6 +13,7 @@ import type { SnapshotBytes } from "./network.js";
 import { historyHeaders, identityHeaders, wholeBody, type LocalMember, type PeerUrls } from "./peer-client.js";
 import { PeerAgent } from "./peer-dialer.js";
 import { removedSender } from "./peer-error-texts.js";
+import { toWire } from "./wire-message.js";
 
 const postsMax = 4;
 const waitingMax = 64;
@@ -46,6 +47,11 @@ export class Pipeline {
     this.#options = options;
   }
 
+  /** Returns whether Raft may add an append. Half of the queue stays free for other messages. */
+  hasRoom(): boolean {
+    return 2 * this.#waiting.length < waitingMax;
+  }
+
   /** Queues a message. Returns false, and drops it, if the queue is full. */
   add(message: Message): boolean {
     if (this.#waiting.length >= waitingMax) return false;
@@ -64,28 +70,32 @@ export class Pipeline {
   }
 
   async #post(message: Message): Promise<void> {
-    const { done, idleTimeoutMs } = this.#options;
-    const body = encodeMessage(message);
+    const body = encodeMessage(toWire(message));
     this.#posts++;
     let error: Error | null = null;
     try {
-      const request = this.#startRequest("/raft", "application/protobuf", idleTimeoutMs, this.#agent);
-      const response = responseOf(request);
-      request.end(body);
-      await this.#check(await response);
+      await this.#send(body);
     } catch (thrown) {
       error = thrown as Error;
     }
     this.#posts--;
-    done(message, body.length, error);
+    this.#options.done(message, body.length, error);
     this.#next();
+  }
+
+  /** Rejects instead of throwing, even for an invalid URL, so that `done` is never called while Raft is sending. */
+  async #send(body: Uint8Array): Promise<void> {
+    const request = this.#startRequest("/raft", "application/protobuf", this.#options.idleTimeoutMs, this.#agent);
+    const response = responseOf(request);
+    request.end(body);
+    await this.#check(await response);
   }
 
   /**
    * Sends a snapshot. Resolves with the number of bytes sent once the peer has stored the file, and rejects otherwise.
    */
   async sendSnapshot(message: Message, file: SnapshotBytes): Promise<number> {
-    const head = encodeMessage(message);
+    const head = encodeMessage(toWire(message));
     const length = Buffer.alloc(lengthBytes);
     length.writeUInt32BE(head.length, 4);
     const request = this.#startRequest("/raft/snapshot", "application/octet-stream", snapshotIdleTimeoutMs);

@@ -6,12 +6,11 @@
 import { randomInt } from "node:crypto";
 import type { Agent } from "node:http";
 import type { Logger } from "../platform/base/index.js";
-import { createLoopTimer, type PeerSockets } from "../platform/native/index.js";
+import type { PeerSockets } from "../platform/native/index.js";
 import { memberIdText } from "../state/membership/index.js";
-import { messageName, MessageType, type Message } from "../raft/index.js";
+import type { Acknowledgment, Heartbeat, Message } from "../raft/index.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
-import { CommitIndexCoalescer, withCommitCanWait } from "./commit-index-coalescer.js";
 import { advertisesTenants, identityHeaders, PeerUrls, reportHeader, type LocalMember } from "./peer-client.js";
 import { ProposalFilter, ProposalSender } from "./numbered-proposals.js";
 import type { PeerDialer } from "./peer-dialer.js";
@@ -23,6 +22,7 @@ import { Route, type Path } from "./route.js";
 import { StreamKind, streamNames } from "./stream-codec.js";
 import { StreamReader } from "./stream-reader.js";
 import { StreamWriter, type StreamRequest } from "./stream-writer.js";
+import { messageName } from "./wire-message.js";
 
 interface RemotePeerOptions {
   readonly local: LocalMember;
@@ -88,10 +88,6 @@ export class RemotePeer {
   #mayReportExit = false;
   /** Time of the last ECONNREFUSED from the peer's port. */
   #refusedAtMs = Number.NEGATIVE_INFINITY;
-  readonly #commitCoalescer = new CommitIndexCoalescer((append) => {
-    this.#transmit(append);
-    this.flush();
-  }, createLoopTimer);
 
   constructor(options: RemotePeerOptions) {
     const { id, local, logger, metrics, peerUrls, dialer, idleTimeoutMs, isNonMember } = options;
@@ -161,25 +157,27 @@ export class RemotePeer {
     (kind === StreamKind.MsgApp ? this.#appends : this.#others).attach(request);
   }
 
+  /** Whether an append would be accepted on the current path. */
+  get hasRoom(): boolean {
+    if (this.#path === null) return this.#transportFor("append").hasRoom();
+    const relay = this.#options.peers.get(this.#path);
+    return relay !== undefined && relay.#appends.hasRoom(true);
+  }
+
   /** Queues a message for the next `flush`. */
   send(message: Message): void {
-    const { type } = message;
-    if (type === MessageType.App && this.#commitCoalescer.tryHold(message)) return;
-    // The follower cannot serve the read until it knows that the read's index is committed.
-    if (type === MessageType.ReadIndexResp) this.#commitCoalescer.release();
-    if (type === MessageType.Heartbeat) this.#sendHeartbeat(message);
-    else if (type === MessageType.HeartbeatResp)
+    if (message.kind === "heartbeat") this.#sendHeartbeat(message);
+    else if (message.kind === "heartbeatResponse")
       for (const path of this.#route.responsePaths()) this.#transmit(message, path);
-    else if (type === MessageType.Prop && message.from === this.#options.local.memberId)
+    else if (message.kind === "proposal" && message.from === this.#options.local.memberId)
       this.#transmit(this.#proposals.number(message, performance.now()));
     else this.#transmit(message);
   }
 
-  #sendHeartbeat(heartbeat: Message): void {
+  #sendHeartbeat(heartbeat: Heartbeat): void {
     const paths = this.#route.heartbeatPaths();
     this.#followRoute();
-    const confirming = this.#proposalFilter.confirmIn(heartbeat);
-    const message = this.#route.isLinkBroken ? { ...confirming, reject: true } : confirming;
+    const message = this.#proposalFilter.confirmIn(heartbeat, this.#route.isLinkBroken);
     // A direct heartbeat may reach an etcd member.
     for (const path of paths) this.#transmit(path !== null || this.#advertisesRelay ? message : heartbeat, path);
   }
@@ -198,16 +196,15 @@ export class RemotePeer {
 
   /** Handles a message for this member that this peer has sent on `path`. */
   #accept(message: Message, path: Path): void {
-    const { type, term } = message;
-    if (type === MessageType.App || type === MessageType.Heartbeat) this.#proposals.noteTerm(term);
-    if (type === MessageType.Heartbeat) this.#proposals.noteHeartbeat(message, performance.now());
-    if (type === MessageType.Heartbeat || type === MessageType.HeartbeatResp) {
+    const { kind } = message;
+    if (kind === "append" || kind === "heartbeat") this.#proposals.noteTerm(message.term);
+    if (kind === "heartbeat") this.#proposals.noteHeartbeat(message, performance.now());
+    if (kind === "heartbeat" || kind === "heartbeatResponse") {
       this.#route.received(message, path);
       this.#followRoute();
     }
-    if (type === MessageType.Heartbeat) this.#resendProposalsIfDue();
-    this.#commitCoalescer.noteReceived(message);
-    const accepted = type === MessageType.Prop ? this.#proposalFilter.accept(message) : message;
+    if (kind === "heartbeat") this.#resendProposalsIfDue();
+    const accepted = kind === "proposal" ? this.#proposalFilter.accept(message) : message;
     if (accepted !== null) this.#options.onMessage(accepted);
   }
 
@@ -249,16 +246,18 @@ export class RemotePeer {
    * does not support that or cannot take it now.
    */
   forward(message: Message): boolean {
-    const stream = message.type === MessageType.App ? this.#appends : this.#others;
+    const stream = message.kind === "append" ? this.#appends : this.#others;
     if (!this.#canRelay || !stream.add(message, true)) return false;
     stream.flush();
     return true;
   }
 
   /** See `PeerNetwork.acknowledgeWhenDurable`. */
-  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean {
+  acknowledgeWhenDurable(acknowledgment: Acknowledgment, walToken: number): boolean {
     if (this.#path !== null) return false;
-    if (!this.#others.add(canCommitWait ? withCommitCanWait(acknowledgment) : acknowledgment)) return false;
+    // Other messages must not wait with it.
+    this.#others.flush();
+    if (!this.#others.add(acknowledgment)) return false;
     this.#others.flush(walToken);
     return true;
   }
@@ -266,12 +265,16 @@ export class RemotePeer {
   /** Queues a message on a path. Returns false if it was dropped. */
   #transmit(message: Message, path = this.#path): boolean {
     if (this.#isExcluded) return false;
-    const isAppend = message.type === MessageType.App && this.#appends.isOpen;
-    const transport = isAppend ? this.#appends : this.#others.isOpen ? this.#others : this.#pipeline;
+    const transport = this.#transportFor(message.kind);
     const isSent = path === null ? transport.add(message) : this.#options.peers.get(path)?.forward(message) === true;
     // The other paths only carry heartbeats that test them.
     if (!isSent && path === this.#path) this.#dropped(message);
     return isSent;
+  }
+
+  #transportFor(kind: Message["kind"]): StreamWriter | Pipeline {
+    if (kind === "append" && this.#appends.isOpen) return this.#appends;
+    return this.#others.isOpen ? this.#others : this.#pipeline;
   }
 
   flush(): void {
@@ -309,7 +312,6 @@ export class RemotePeer {
   }
 
   stop(): void {
-    this.#commitCoalescer.stop();
     this.#prober?.stop();
     for (const reader of this.#readers) reader.stop();
     this.#appends.stop();
@@ -397,7 +399,7 @@ export class RemotePeer {
     }
     this.#failed("write", "pipeline", error);
     metrics.sentFailures.with(toLabel(id)).inc();
-    this.#mustResend ||= message.type === MessageType.Prop;
+    this.#mustResend ||= message.kind === "proposal";
     if (this.#path === null) handler.unreachable(message.to);
   }
 
@@ -407,15 +409,14 @@ export class RemotePeer {
   }
 
   #dropped(message: Message): void {
-    const { id, local, logger, metrics, handler } = this.#options;
+    const { id, local, logger, metrics } = this.#options;
     metrics.sentFailures.with(toLabel(id)).inc();
     logger.warn("dropped internal Raft message since sending buffer is full", {
-      "message-type": messageName(message.type),
+      "message-type": messageName(message),
       "local-member-id": memberIdText(local.memberId),
       from: memberIdText(message.from),
       "remote-peer-id": memberIdText(id),
       "remote-peer-active": this.activeSince !== null,
     });
-    handler.unreachable(id);
   }
 }

@@ -1,7 +1,7 @@
 /** Tests the paths that a leader and a follower agree on while directed links between members fail. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { message, MessageType } from "../raft/index.js";
+import { message } from "./messages.test-support.js";
 import { Route, type Path } from "./route.js";
 
 const heartbeatMs = 100;
@@ -31,9 +31,9 @@ class Pair {
   }
 
   #deliverHeartbeat(path: Path): void {
-    const reject = this.#leader.isLinkBroken;
-    this.#follower.received(message({ type: MessageType.Heartbeat, from: 1n, to: 2n, reject }), path);
-    const response = message({ type: MessageType.HeartbeatResp, from: 2n, to: 1n });
+    const link = { isBroken: this.#leader.isLinkBroken, session: 1, expectedNumber: 0 };
+    this.#follower.received(message("heartbeat", { from: 1n, to: 2n, link }), path);
+    const response = message("heartbeatResponse", { from: 2n, to: 1n });
     for (const back of this.#follower.responsePaths())
       if (this.#works(2, 1, back)) this.#leader.received(response, back);
   }

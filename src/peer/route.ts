@@ -9,7 +9,7 @@
  *
  * Thread: main. Has no I/O or timers. Invariant: only heartbeats and their responses are sent on several paths.
  */
-import { MessageType, type Message } from "../raft/index.js";
+import type { Heartbeat, HeartbeatResponse } from "../raft/index.js";
 
 /** The ID of a relay, or null for the direct link. */
 export type Path = bigint | null;
@@ -76,10 +76,10 @@ export class Route {
   }
 
   /** Must be called for each heartbeat and heartbeat response of the peer, with the path on which it arrived. */
-  received({ type, reject: isMarked }: Message, path: Path): void {
+  received(message: Heartbeat | HeartbeatResponse, path: Path): void {
     if (path !== null) this.#heardMs.set(path, this.#options.nowMs());
-    if (type === MessageType.Heartbeat) {
-      this.#isLinkBroken = isMarked;
+    if (message.kind === "heartbeat") {
+      this.#isLinkBroken = message.link?.isBroken === true;
       this.#owesDirectResponse ||= path === null;
     } else if (path === null) {
       this.#isLinkBroken = false;

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { EntryBatch, EntryType, SeededPrng } from "../platform/base/index.js";
 import { decodeRaftMessage, emptyConfState } from "../proto/index.js";
-import { message, MessageType, type Message } from "../raft/index.js";
 import { decodeMessage, encodeMessage } from "./message-codec.js";
 import { StreamDecoder, StreamEncoder, StreamError, type StreamKind } from "./stream-codec.js";
+import { blankMessage, MessageType, type WireMessage } from "./wire-message.js";
 
 const from = 2n;
 const to = 1n;
@@ -23,10 +23,12 @@ const batchOf = (term: number, firstIndex: number, ...data: string[]): EntryBatc
   });
 };
 
-const append = (term: number, index: number, commit: number, ...entries: EntryBatch[]): Message =>
+const message = (fields: Partial<WireMessage>): WireMessage => ({ ...blankMessage(0, 0n, 0n, 0), ...fields });
+
+const append = (term: number, index: number, commit: number, ...entries: EntryBatch[]): WireMessage =>
   message({ type: MessageType.App, from, to, term, logTerm: term, index, entries, commit });
 
-const streamOf = (kind: StreamKind, ...messages: Message[]): Buffer => {
+const streamOf = (kind: StreamKind, ...messages: WireMessage[]): Buffer => {
   const encoder = new StreamEncoder(kind);
   for (const each of messages) encoder.add(each);
   return contentOf(encoder);
@@ -40,8 +42,8 @@ const contentOf = ({ output }: StreamEncoder): Buffer => {
   return content;
 };
 
-const read = (kind: StreamKind, chunks: readonly Uint8Array[]): Message[] => {
-  const received: Message[] = [];
+const read = (kind: StreamKind, chunks: readonly Uint8Array[]): WireMessage[] => {
+  const received: WireMessage[] = [];
   const decoder = new StreamDecoder(kind, { from, to }, (each) => received.push(each));
   for (const chunk of chunks) {
     // As in a socket's buffer, the chunk lies between other bytes and is overwritten afterward.
@@ -53,7 +55,7 @@ const read = (kind: StreamKind, chunks: readonly Uint8Array[]): Message[] => {
 };
 
 /** Flattens a message's entries, so that comparisons ignore how they are batched. */
-const plain = (m: Message): object => ({
+const plain = (m: WireMessage): object => ({
   ...m,
   entries: m.entries.flatMap((batch) =>
     Array.from({ length: batch.count }, (_, i) => {
@@ -117,7 +119,7 @@ describe("streams between members", () => {
 
   test("decodes complete messages in order however the stream is split", () => {
     const prng = new SeededPrng(7);
-    const sent: Message[] = [];
+    const sent: WireMessage[] = [];
     let index = 5;
     for (let i = 0; i < 60; i++) {
       const term = 1 + Math.floor(i / 20);

@@ -11,10 +11,11 @@
  */
 import { GrowableBuffer } from "../platform/base/index.js";
 import { ProtoError } from "../proto/index.js";
-import { blankMessage, lastIndexOf, MessageType, none, type Message } from "../raft/index.js";
+import { none } from "../raft/index.js";
 import { ChunkBuffer } from "./chunk-buffer.js";
 import { writeEntry } from "./entry-codec.js";
 import { messageBytesMax, MessageDecoder, MessageEncoder } from "./message-codec.js";
+import { blankMessage, MessageType, type WireMessage } from "./wire-message.js";
 
 export const StreamKind = { MsgApp: "msgapp", Message: "message" } as const;
 export type StreamKind = (typeof StreamKind)[keyof typeof StreamKind];
@@ -40,6 +41,9 @@ const linkHeartbeats: Readonly<Record<StreamKind, Uint8Array>> = {
   msgapp: Uint8Array.of(Frame.LinkHeartbeat),
   message: Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 8, 8),
 };
+
+const lastIndexOf = ({ index, entries }: WireMessage): number =>
+  entries.length === 0 ? index : entries[entries.length - 1]!.lastIndex;
 
 /** Writes a big-endian uint64, and returns the end offset. */
 function writeNumber(value: number, into: Uint8Array, at: number): number {
@@ -86,7 +90,7 @@ export class StreamEncoder {
   }
 
   /** Encodes a message. A relayed one is always complete, because its sender or recipient is not the stream's. */
-  add(m: Message, isRelayed = false): void {
+  add(m: WireMessage, isRelayed = false): void {
     const { output } = this;
     const into = output.reserve(1 + 2 * numberBytes + messageBytesMax(m));
     if (this.#kind === StreamKind.Message) {
@@ -100,13 +104,13 @@ export class StreamEncoder {
     output.end = continues ? this.#writeEntries(m, into, output.end + 1) : this.#writeMessage(m, into, output.end + 1);
   }
 
-  #writeMessage(m: Message, into: Uint8Array, at: number): number {
+  #writeMessage(m: WireMessage, into: Uint8Array, at: number): number {
     const end = this.#messages.write(m, into, at + numberBytes);
     writeNumber(end - at - numberBytes, into, at);
     return end;
   }
 
-  #writeEntries({ entries, index, commit }: Message, into: Uint8Array, at: number): number {
+  #writeEntries({ entries, index, commit }: WireMessage, into: Uint8Array, at: number): number {
     at = writeNumber(this.#index - index, into, at);
     for (let b = 0; b < entries.length; b++) {
       const batch = entries[b]!;
@@ -130,7 +134,7 @@ interface StreamEnds {
 export class StreamDecoder {
   readonly #kind: StreamKind;
   readonly #ends: StreamEnds;
-  readonly #onMessage: (m: Message) => void;
+  readonly #onMessage: (m: WireMessage) => void;
   readonly #messages = new MessageDecoder();
   #term = 0;
   #index = 0;
@@ -144,7 +148,7 @@ export class StreamDecoder {
   #scannedEntries = 0;
   #scannedBytes = 0;
 
-  constructor(kind: StreamKind, ends: StreamEnds, onMessage: (m: Message) => void) {
+  constructor(kind: StreamKind, ends: StreamEnds, onMessage: (m: WireMessage) => void) {
     this.#kind = kind;
     this.#ends = ends;
     this.#onMessage = onMessage;

@@ -11,6 +11,7 @@ import { historyHeader, historyHeaders, identityHeaders, type LocalMember, type 
 import type { PeerStatus } from "./peer-status.js";
 import { clusterMismatch, historyMismatch, incompatibleVersion } from "./peer-error-texts.js";
 import { StreamDecoder, streamNames, type StreamKind } from "./stream-codec.js";
+import { fromWire } from "./wire-message.js";
 
 /** Minimum time between two dial attempts, as in etcd. */
 const retryMs = 100;
@@ -113,7 +114,10 @@ export class StreamReader {
     this.#dialedMs = performance.now();
     const path = `/raft/stream/${kind}/${memberIdText(local.memberId)}`;
     const headers = { ...identityHeaders(local), ...historyHeaders(local), "X-Raft-To": memberIdText(id) };
-    const decoder = new StreamDecoder(kind, { from: id, to: local.memberId }, onMessage);
+    const decoder = new StreamDecoder(kind, { from: id, to: local.memberId }, (wire) => {
+      const message = fromWire(wire);
+      if (message !== null) onMessage(message);
+    });
     const response = new StreamResponse(decoder, (head) => {
       const claim = head.headers[historyHeader];
       if (head.status === 200 || claim !== undefined) local.guard?.reported(id, { claim });

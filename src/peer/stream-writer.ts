@@ -2,12 +2,13 @@
  * The sending end of a stream that a peer has opened. Raft messages are written as the body of an HTTP response that
  * never ends. All messages added before a `flush` are sent with one write.
  *
- * At most `waitingBytesMax` unsent bytes are buffered. Beyond that, messages are dropped and Raft is notified.
+ * At most `waitingBytesMax` unsent bytes are buffered. Beyond that, messages are dropped.
  */
 import type { PeerSocket, PeerSocketListener } from "../platform/native/index.js";
 import type { Message } from "../raft/index.js";
 import { chunkHeadBytes } from "./chunk-buffer.js";
 import { StreamEncoder, type StreamKind } from "./stream-codec.js";
+import { toWire } from "./wire-message.js";
 
 const waitingBytesMax = 32 << 20;
 /** The same for relayed messages. It is lower, so that they never displace this peer's own. */
@@ -73,13 +74,20 @@ export class StreamWriter {
     this.#hooks.established();
   }
 
+  /** Returns whether Raft may add an append. Half of the buffer stays free for other messages. */
+  hasRoom(isRelayed = false): boolean {
+    return 2 * this.#waitingBytes <= (isRelayed ? relayedBytesMax : waitingBytesMax);
+  }
+
   /** Buffers a message. Returns false, and drops it, if there is no connection or the peer is reading too slowly. */
   add(message: Message, isRelayed = false): boolean {
-    const encoder = this.#encoder;
-    const bytesMax = isRelayed ? relayedBytesMax : waitingBytesMax;
-    if (this.#socket === null || this.#socket.unsentBytes + encoder.output.length > bytesMax) return false;
-    encoder.add(message, isRelayed);
+    if (this.#waitingBytes > (isRelayed ? relayedBytesMax : waitingBytesMax)) return false;
+    this.#encoder.add(toWire(message), isRelayed);
     return true;
+  }
+
+  get #waitingBytes(): number {
+    return this.#socket === null ? Infinity : this.#socket.unsentBytes + this.#encoder.output.length;
   }
 
   /** Writes the buffered messages. With a `walToken`, the WAL's thread writes them once that token is durable. */

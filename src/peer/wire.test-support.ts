@@ -1,8 +1,9 @@
 /** Passes Raft messages through the real stream encoder and decoder, so that tests see them as a peer would. */
-import { MessageType, type Message } from "../raft/index.js";
+import type { Message } from "../raft/index.js";
 import { chunkHeadBytes } from "./chunk-buffer.js";
 import { decodeMessage, encodeMessage } from "./message-codec.js";
 import { StreamDecoder, StreamEncoder, StreamKind } from "./stream-codec.js";
+import { fromWire, toWire, type WireMessage } from "./wire-message.js";
 
 interface Stream {
   readonly encoder: StreamEncoder;
@@ -11,24 +12,24 @@ interface Stream {
 
 /** The outgoing streams of one member. */
 export class Wire {
-  readonly #decoded: Message[] = [];
+  readonly #decoded: WireMessage[] = [];
   readonly #streams = new Map<string, Stream>();
 
   roundTrip(m: Message): Message {
     const { encoder, decoder } = this.#streamOf(m);
-    encoder.add(m);
+    encoder.add(toWire(m));
     decoder.read(encoder.output.bytes, chunkHeadBytes, encoder.output.end);
     encoder.output.clear();
-    return this.#decoded.pop()!;
+    return fromWire(this.#decoded.pop()!)!;
   }
 
   /** Round-trips a MsgSnap, which is not sent on a stream but in the request that carries the snapshot file. */
   roundTripSnapshot(m: Message): Message {
-    return decodeMessage(encodeMessage(m));
+    return fromWire(decodeMessage(encodeMessage(toWire(m))))!;
   }
 
-  #streamOf({ type, from, to }: Message): Stream {
-    const kind = type === MessageType.App ? StreamKind.MsgApp : StreamKind.Message;
+  #streamOf({ kind: messageKind, from, to }: Message): Stream {
+    const kind = messageKind === "append" ? StreamKind.MsgApp : StreamKind.Message;
     const name = `${kind} ${to}`;
     const found = this.#streams.get(name);
     if (found !== undefined) return found;

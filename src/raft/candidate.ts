@@ -1,53 +1,79 @@
 /**
- * Message handling for candidates and pre-candidates (paper §5.2; thesis §9.6). They count votes, and become followers
- * when they receive a message from the term's leader.
+ * The candidate's role for one attempt: an election (thesis §3.4), or the pre-vote before it (§9.6).
+ *
+ * Invariant: the Raft log and the configuration do not change during it. Every committed change was applied before, and
+ * whatever could commit another ends this role.
  */
-import { handleAppend, handleHeartbeat, handleSnapshot } from "./append.js";
-import { campaign, CampaignType } from "./election.js";
-import { startLeading } from "./leader.js";
-import { MessageType, type Message } from "./message.js";
-import { VoteResult } from "./quorum.js";
-import type { Raft, StepResult } from "./raft.js";
-import { none, Role } from "./types.js";
+import type { Member } from "./member.js";
+import type { VoteResponse } from "./message.js";
 
-export function stepCandidate(raft: Raft, m: Message): StepResult {
-  switch (m.type) {
-    case MessageType.Prop:
-      return "noLeader";
-    case MessageType.App:
-      raft.becomeFollower(m.term, m.from);
-      return handleAppend(raft, m);
-    case MessageType.Heartbeat:
-      raft.becomeFollower(m.term, m.from);
-      return handleHeartbeat(raft, m);
-    case MessageType.Snap:
-      raft.becomeFollower(m.term, m.from);
-      return handleSnapshot(raft, m);
-    case MessageType.PreVoteResp:
-      if (raft.role === Role.PreCandidate) countVote(raft, m);
-      return "ok";
-    case MessageType.VoteResp:
-      if (raft.role === Role.Candidate) countVote(raft, m);
-      return "ok";
-    default:
-      return "ok";
+/** Ordered so that the value that a quorum has reached is the result of the election. */
+const Ballot = { Refused: 0, Outstanding: 1, Granted: 2 } as const;
+
+/** `transfer` is an election that the leader has asked for (§3.10). */
+export type Attempt = "preVote" | "election" | "transfer";
+
+export class Candidate {
+  readonly kind = "candidate";
+  readonly isPreVote: boolean;
+  readonly #member: Member;
+  /** Indexed by slot. */
+  readonly #ballots: number[];
+  #ticksLeft: number;
+
+  /** Asks all other voters for their votes. Unless this is a pre-vote, the member has just voted for itself. */
+  constructor(member: Member, attempt: Attempt) {
+    const { id, configuration } = member;
+    const isPreVote = attempt === "preVote";
+    this.isPreVote = isPreVote;
+    this.#member = member;
+    this.#ballots = configuration.members.map((voter) => (voter === id ? Ballot.Granted : Ballot.Outstanding));
+    this.#ticksLeft = member.randomTimeout();
+    const term = this.#electionTerm;
+    const isTransfer = attempt === "transfer";
+    const { lastIndex, lastTerm } = member.log.entries;
+    for (const to of configuration.voters) {
+      if (to !== id)
+        member.send({ kind: "voteRequest", from: id, to, term, isPreVote, isTransfer, lastIndex, lastTerm });
+    }
   }
-}
 
-/** Records a vote in the current campaign, and acts on the result once the election is decided. */
-function countVote(raft: Raft, m: Message): void {
-  raft.tracker.recordVote(m.from, !m.reject);
-  raft.logger.info("received vote", { from: m.from.toString(16), granted: !m.reject, term: raft.term });
-  switch (raft.tracker.electionResult()) {
-    case VoteResult.Won:
-      if (raft.role === Role.PreCandidate) campaign(raft, CampaignType.Election);
-      else startLeading(raft);
-      return;
-    case VoteResult.Lost:
-      // Use our own term, not the message's: a granted pre-vote carries the future term that we campaigned for.
-      raft.becomeFollower(raft.term, none);
-      return;
-    case VoteResult.Pending:
-      return;
+  /** Whether the member's vote for itself is not durable yet. Until it is, its requests are held back. */
+  get awaitsOwnVote(): boolean {
+    return !this.isPreVote && !this.#member.durability.isAllDurable;
+  }
+
+  get isTimedOut(): boolean {
+    return this.#ticksLeft === 0;
+  }
+
+  get result(): "won" | "lost" | "open" {
+    const ballot = this.#member.configuration.quorumValue(this.#ballots);
+    if (ballot === Ballot.Refused) return "lost";
+    return ballot === Ballot.Granted && !this.awaitsOwnVote ? "won" : "open";
+  }
+
+  get #electionTerm(): number {
+    return this.#member.term + (this.isPreVote ? 1 : 0);
+  }
+
+  tick(): void {
+    // Starting over would only queue another write behind the slow one.
+    if (!this.awaitsOwnVote && !this.isTimedOut) this.#ticksLeft--;
+  }
+
+  restartTimeout(): void {
+    this.#ticksLeft = this.#member.randomTimeout();
+  }
+
+  /** Counts the response of a member of the configuration, unless it belongs to another attempt. */
+  count({ from, term, isPreVote, isGranted }: VoteResponse): void {
+    if (isPreVote !== this.isPreVote || (isGranted && term !== this.#electionTerm)) return;
+    const slot = this.#member.configuration.slotOf(from);
+    if (this.#ballots[slot] !== Ballot.Granted) this.#ballots[slot] = isGranted ? Ballot.Granted : Ballot.Refused;
+  }
+
+  flush(): void {
+    this.#member.durability.flush(null);
   }
 }

@@ -5,7 +5,6 @@
  * is still known; a partly compacted batch is kept whole.
  */
 import { type EntryBatch, fail } from "../platform/base/index.js";
-import { SizeBudget } from "./entry-size.js";
 
 /** The term reported for an entry that is compacted or does not exist yet. */
 export const unknownTerm = -1;
@@ -15,9 +14,9 @@ const batchOverheadBytes = 512;
 const heldBytes = (batch: EntryBatch): number => batch.bytes.length + batchOverheadBytes;
 
 export class EntryDeque {
-  /** Reused, because V8 discards optimized code for a class when a garbage collection finds no instance of it. */
-  readonly #budget = new SizeBudget();
   #batches: EntryBatch[] = [];
+  /** For each batch, the bytes of data in it and in all batches before it. */
+  #endOffsets: number[] = [];
   /** Batches before this position are compacted. */
   #head = 0;
   #prevIndex: number;
@@ -49,6 +48,7 @@ export class EntryDeque {
   /** Discards all entries. The log continues after the snapshot at `prevIndex`. */
   reset(prevIndex: number, prevTerm: number): void {
     this.#batches = [];
+    this.#endOffsets = [];
     this.#bytes = 0;
     this.#head = 0;
     this.#prevIndex = prevIndex;
@@ -65,12 +65,69 @@ export class EntryDeque {
     return this.#batches[this.#positionOf(index)]!.term;
   }
 
+  /**
+   * Returns the last entry, up to `indexMax`, whose term is at most `termMax`. If that entry is compacted, the result is
+   * an upper bound on it, below `prevIndex`.
+   */
+  lastIndexWithTermAtMost(termMax: number, indexMax: number): number {
+    let hi = Math.min(indexMax, this.#lastIndex);
+    if (hi < this.#prevIndex) return hi;
+    let lo = this.#prevIndex - 1;
+    while (lo < hi) {
+      const middle = hi - Math.floor((hi - lo) / 2);
+      if (this.termAt(middle) <= termMax) lo = middle;
+      else hi = middle - 1;
+    }
+    return lo;
+  }
+
+  /** Returns the bytes of data in the entries after `index` that are not compacted. */
+  bytesAfter(index: number): number {
+    const first = Math.max(index, this.#prevIndex) + 1;
+    if (first > this.#lastIndex) return 0;
+    const position = this.#positionOf(first);
+    const batch = this.#batches[position]!;
+    const laterBytes = this.#endOffsets[this.#endOffsets.length - 1]! - this.#endOffsets[position]!;
+    return batch.bytes.length - batch.startOf(first) + laterBytes;
+  }
+
+  /**
+   * Returns the end of the longest run of entries from `first` on that fits in `bytesMax`, if each entry takes
+   * `framingBytes` besides its data. The result is `first - 1` if not even one fits.
+   */
+  lastIndexWithin(first: number, bytesMax: number, framingBytes: number): number {
+    const bytes = this.bytesAfter(first - 1);
+    let lo = first - 1;
+    let hi = this.#lastIndex;
+    if (bytes + (hi - lo) * framingBytes <= bytesMax) return hi;
+    while (lo < hi) {
+      const middle = hi - Math.floor((hi - lo) / 2);
+      if (bytes - this.bytesAfter(middle) + (middle - first + 1) * framingBytes <= bytesMax) lo = middle;
+      else hi = middle - 1;
+    }
+    return lo;
+  }
+
+  /** Returns the entries with `first <= index <= last`, of which there must be at least one. */
+  slice(first: number, last: number): EntryBatch[] {
+    if (first <= this.#prevIndex || first > last || last > this.#lastIndex) {
+      fail("slice outside of the log", { first, last, prevIndex: this.#prevIndex, lastIndex: this.#lastIndex });
+    }
+    let position = this.#positionOf(first);
+    let batch = this.#batches[position]!;
+    const batches = [batch.slice(first, Math.min(last, batch.lastIndex))];
+    while (batch.lastIndex < last) {
+      batch = this.#batches[++position]!;
+      batches.push(batch.slice(batch.firstIndex, Math.min(last, batch.lastIndex)));
+    }
+    return batches;
+  }
+
   push(batch: EntryBatch): void {
     const { firstIndex, term } = batch;
     if (firstIndex !== this.#lastIndex + 1) fail("log gap", { firstIndex, lastIndex: this.#lastIndex });
     if (term < this.#lastTerm) fail("term went back", { term, lastTerm: this.#lastTerm, firstIndex });
-    this.#batches.push(batch);
-    this.#bytes += heldBytes(batch);
+    this.#store(batch);
     this.#lastIndex = batch.lastIndex;
     this.#lastTerm = term;
   }
@@ -82,11 +139,8 @@ export class EntryDeque {
     const position = this.#positionOf(index);
     const cut = this.#batches[position]!;
     for (const batch of this.#batches.splice(position)) this.#bytes -= heldBytes(batch);
-    if (cut.firstIndex < index) {
-      const kept = cut.slice(cut.firstIndex, index - 1);
-      this.#batches.push(kept);
-      this.#bytes += heldBytes(kept);
-    }
+    this.#endOffsets.length = position;
+    if (cut.firstIndex < index) this.#store(cut.slice(cut.firstIndex, index - 1));
     this.#lastIndex = index - 1;
     this.#lastTerm = this.#lastIndex === this.#prevIndex ? this.#prevTerm : this.#batches.at(-1)!.term;
   }
@@ -105,6 +159,8 @@ export class EntryDeque {
     // Copy the remaining batches only once at least as many have been dropped, so that compaction has constant
     // amortized cost.
     if (this.#head * 2 >= this.#batches.length) {
+      const droppedBytes = this.#endOffsets[this.#head - 1] ?? 0;
+      this.#endOffsets = this.#endOffsets.slice(this.#head).map((offset) => offset - droppedBytes);
       this.#batches = this.#batches.slice(this.#head);
       this.#head = 0;
     } else {
@@ -128,80 +184,21 @@ export class EntryDeque {
     return Math.min(index, indexMax);
   }
 
-  /**
-   * Returns as many of the entries `first..last` as fit into `bytesMax`, and at least one. The batches are shared, not
-   * copied.
-   */
-  slice(first: number, last: number, bytesMax: number): EntryBatch[] {
-    if (first <= this.#prevIndex || last > this.#lastIndex) {
-      fail("log slice out of range", { first, last, prevIndex: this.#prevIndex, lastIndex: this.#lastIndex });
-    }
-    const taken: EntryBatch[] = [];
-    if (first > last) return taken;
-    const budget = this.#budget;
-    budget.reset(bytesMax);
-    let position = this.#positionOf(first);
-    for (let next = first; next <= last; position++) {
-      const batch = this.#batches[position]!;
-      const wanted = Math.min(batch.lastIndex, last);
-      const fitting = budget.admitEntries(batch, next, wanted);
-      if (fitting >= next) taken.push(batch.slice(next, fitting));
-      if (fitting < wanted) break;
-      next = wanted + 1;
-    }
-    return taken;
-  }
-
-  /**
-   * Returns the index of the first given entry that is not in this log with the same term, or 0 if all are (paper
-   * §5.3). The entry that precedes them must be in this log.
-   */
-  findConflict(entries: readonly EntryBatch[]): number {
-    for (const batch of entries) {
-      for (let index = batch.firstIndex; index <= batch.lastIndex;) {
-        if (index > this.#lastIndex) return index;
-        const own = this.#batches[this.#positionOf(index)]!;
-        if (own.term !== batch.term) return index;
-        index = own.lastIndex + 1;
-      }
-    }
-    return 0;
-  }
-
-  /**
-   * Returns the highest index, at most `index`, at which this log may match another log that has `term` at `index`.
-   * That is where the local term is at most `term`, or unknown. Skips a run of entries with the same term at a time
-   * (the optimization near the end of paper §5.3: one rejected append per conflicting term).
-   */
-  findConflictByTerm(index: number, term: number): number {
-    let at = index;
-    while (at > this.#prevIndex && at <= this.#lastIndex) {
-      const batch = this.#batches[this.#positionOf(at)]!;
-      if (batch.term <= term) return at;
-      at = Math.max(batch.firstIndex - 1, this.#prevIndex);
-    }
-    if (at === this.#prevIndex && at > 0 && this.#prevTerm > term) return at - 1;
-    return at;
-  }
-
-  /** Returns whether the type of any entry in `first..last` satisfies `matches`. */
-  hasType(first: number, last: number, matches: (type: number) => boolean): boolean {
-    for (let index = first; index <= last;) {
-      const batch = this.#batches[this.#positionOf(index)]!;
-      const end = Math.min(batch.lastIndex, last);
-      for (; index <= end; index++) {
-        if (matches(batch.typeOf(index))) return true;
-      }
-    }
-    return false;
+  #store(batch: EntryBatch): void {
+    this.#batches.push(batch);
+    this.#endOffsets.push((this.#endOffsets.at(-1) ?? 0) + batch.bytes.length);
+    this.#bytes += heldBytes(batch);
   }
 
   /** Returns the position of the batch that holds entry `index`, which must be in the log. */
   #positionOf(index: number): number {
-    let lo = this.#head;
     let hi = this.#batches.length - 1;
-    // Most lookups are for the newest entries.
-    if (hi >= lo && this.#batches[hi]!.firstIndex <= index) return hi;
+    let lo = hi;
+    // Most lookups are for the newest entries, so the range is found from the end, in strides that double.
+    for (let stride = 1; this.#batches[lo]!.firstIndex > index; stride *= 2) {
+      hi = lo - 1;
+      lo = Math.max(this.#head, lo - stride);
+    }
     while (lo < hi) {
       const middle = (lo + hi + 1) >>> 1;
       if (this.#batches[middle]!.firstIndex <= index) lo = middle;

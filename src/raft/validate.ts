@@ -1,90 +1,72 @@
 /**
- * Validates a message from a peer before Raft processes it. The message comes from another process, so every problem is
- * reported as a result and never as a failed assertion. The rest of raft/ may rely on what is checked here.
+ * Validates a message from a peer before Raft processes it. The message comes from another process, so a problem is
+ * never a failed assertion. The rest of raft/ may rely on what is checked here.
  */
 import { EntryType, type EntryBatch } from "../platform/base/index.js";
-import { isEmptyConfChange } from "./conf-change-codec.js";
-import { ConfChangeError, restoreConfState } from "./conf-change.js";
-import { entryCount } from "./entry-size.js";
-import {
-  isLocalType,
-  isResponseType,
-  localAppendThread,
-  localApplyThread,
-  MessageType,
-  type Message,
-} from "./message.js";
-import type { Raft, StepResult } from "./raft.js";
-import { none, positionMax, type Snapshot } from "./types.js";
+import { decodeRaftConfChange, ProtoError } from "../proto/index.js";
+import { none, type Append, type Message, type SnapshotMessage } from "./message.js";
 
-const knownTypes: ReadonlySet<number> = new Set(Object.values(MessageType));
+/** Upper bound on terms and indexes, so that arithmetic on them stays exact. */
+const positionMax = 2 ** 52;
 
-/** Returns "ok" if Raft can accept `m` from the network, or else the reason to reject it. */
-export function validateMessage(raft: Raft, m: Message): StepResult {
-  if (isLocalType(m.type) || m.from === localAppendThread || m.from === localApplyThread) return "localMessage";
-  if (!knownTypes.has(m.type) || m.to !== raft.id || m.from === none) return "invalidMessage";
-  if (m.from === raft.id && !isForwardable(m.type)) return "invalidMessage";
-  if (isResponseType(m.type) && raft.tracker.progressOf(m.from) === undefined) return "unknownPeer";
-  if (!isPosition(m.term) || !isPosition(m.index) || !isPosition(m.logTerm)) return "invalidMessage";
-  if (!isPosition(m.commit) || !isPosition(m.rejectHint)) return "invalidMessage";
-  return isWellFormed(m) ? "ok" : "invalidMessage";
-}
+const isPosition = (value: number): boolean => Number.isInteger(value) && value >= 0 && value < positionMax;
 
-/**
- * Returns whether a message of this type is forwarded under the original sender's ID, and so may be routed back to that
- * sender.
- */
-function isForwardable(type: MessageType): boolean {
-  return type === MessageType.Prop || type === MessageType.ReadIndex || type === MessageType.TransferLeader;
-}
-
-function isPosition(value: number): boolean {
-  return Number.isInteger(value) && value >= 0 && value < positionMax;
-}
-
-function isWellFormed(m: Message): boolean {
-  switch (m.type) {
-    case MessageType.Prop:
-      return m.term === 0 && m.entries.length > 0 && m.entries.every(isProposable);
-    case MessageType.ReadIndex:
-      return m.term === 0 && entryCount(m.entries) === 1;
-    case MessageType.ReadIndexResp:
-      return m.term > 0 && entryCount(m.entries) === 1;
-    case MessageType.App:
-      return m.term > 0 && hasContiguousEntries(m);
-    case MessageType.Snap:
-      return m.term > 0 && m.snapshot !== null && isRestorable(m.snapshot, m.term);
-    case MessageType.PreVoteResp:
-      // A member that has never voted rejects with its term, 0.
-      return m.term > 0 || m.reject;
-    case MessageType.ForgetLeader:
+/** Returns whether member `id` can process `m`. */
+export function isValidMessage(m: Message, id: bigint): boolean {
+  if (m.to !== id || m.from === none) return false;
+  // These two keep their sender when they are forwarded, and so may return to it.
+  if (m.kind === "proposal") return m.entries.length > 0 && m.entries.every(isProposable);
+  if (m.kind === "readRequest") return isPosition(m.readerTerm);
+  if (m.from === id || !isPosition(m.term)) return false;
+  // A member that has never voted rejects a pre-vote with its term, 0.
+  if (m.term === 0) return m.kind === "voteResponse" && m.isPreVote && !m.isGranted;
+  switch (m.kind) {
+    case "append":
+      return isPosition(m.prevIndex) && isPosition(m.prevTerm) && isPosition(m.commit) && hasContiguousEntries(m);
+    case "acknowledgment":
+    case "readResponse":
+      return isPosition(m.index);
+    case "rejection":
+      return isPosition(m.prevIndex) && isPosition(m.hintIndex) && isPosition(m.hintTerm);
+    case "snapshot":
+      return isRestorable(m);
+    case "heartbeat":
+      return isPosition(m.commit) && isPosition(m.replicatedIndex);
+    case "heartbeatResponse":
+      return isPosition(m.receivedIndex) && isPosition(m.receivedTerm);
+    case "voteRequest":
+      return isPosition(m.lastIndex) && isPosition(m.lastTerm);
+    case "voteResponse":
+    case "timeoutNow":
+    case "transferRequest":
       return true;
-    default:
-      return m.term > 0;
   }
 }
 
-/**
- * Returns whether all entries have a known type and all configuration changes can be decoded, which the leader does
- * when they are proposed.
- */
+/** Returns whether every member could apply the entries. One that could not would stop, at every restart. */
 function isProposable(batch: EntryBatch): boolean {
   for (let i = 0; i < batch.count; i++) {
     const type = batch.types[i]!;
     if (type === EntryType.Normal) continue;
-    if (type !== EntryType.ConfChange && type !== EntryType.ConfChangeV2) return false;
-    if (isEmptyConfChange(type, batch.dataOf(batch.firstIndex + i)) === null) return false;
+    if (type !== EntryType.ConfChange || !isConfChange(batch.dataOf(batch.firstIndex + i))) return false;
   }
   return true;
 }
 
-/**
- * Returns whether the entries follow (index, logTerm) without a gap, and their terms neither decrease nor exceed the
- * leader's.
- */
-function hasContiguousEntries(m: Message): boolean {
-  let index = m.index;
-  let term = m.logTerm;
+function isConfChange(data: Uint8Array): boolean {
+  try {
+    decodeRaftConfChange(data);
+    return true;
+  } catch (error) {
+    if (error instanceof ProtoError) return false;
+    throw error;
+  }
+}
+
+/** Returns whether the entries follow `prevIndex` without a gap, and their terms neither decrease nor exceed `term`. */
+function hasContiguousEntries(m: Append): boolean {
+  let index = m.prevIndex;
+  let term = m.prevTerm;
   for (const batch of m.entries) {
     if (batch.firstIndex !== index + 1 || !isPosition(batch.lastIndex)) return false;
     if (!isPosition(batch.term) || batch.term === 0 || batch.term < term) return false;
@@ -94,14 +76,12 @@ function hasContiguousEntries(m: Message): boolean {
   return term <= m.term;
 }
 
-function isRestorable(snapshot: Snapshot, term: number): boolean {
-  if (!isPosition(snapshot.index) || snapshot.index === 0 || !isPosition(snapshot.term)) return false;
-  if (snapshot.term > term) return false;
-  try {
-    restoreConfState(snapshot.confState);
-    return true;
-  } catch (error) {
-    if (error instanceof ConfChangeError) return false;
-    throw error;
-  }
+function isRestorable({ term, snapshot }: SnapshotMessage): boolean {
+  if (!isPosition(snapshot.index) || snapshot.index === 0) return false;
+  if (!isPosition(snapshot.term) || snapshot.term > term) return false;
+  const { voters, votersOutgoing, learners } = snapshot.confState;
+  const hasDistinctIds = (ids: readonly bigint[]): boolean => new Set([none, ...ids]).size === ids.length + 1;
+  return (
+    voters.length > 0 && hasDistinctIds([...voters, ...learners]) && hasDistinctIds([...votersOutgoing, ...learners])
+  );
 }

@@ -1,5 +1,5 @@
 /**
- * The server side of one member: Raft's Ready loop, proposals and the calls that wait for them, linearizable reads, and
+ * The server side of one member: Raft's host, proposals and the calls that wait for them, linearizable reads, and
  * the data directory. `EtcdServer.start` starts a member on a real disk and network; `MemberCore` holds the logic,
  * which the simulation also runs.
  *
@@ -36,12 +36,12 @@ export type { ConfChangeDone, ConfChangeOutcome } from "./cluster/conf-changes.j
 export { MemberCore, type AuthListener } from "./member/member-core.js";
 export { Ticker } from "./member/ticker.js";
 export { ApplyChannel } from "./requests/apply-channel.js";
-export type { RaftLimits } from "./member/member-dependencies.js";
+export type { MemberLimits } from "./member/member-dependencies.js";
 export { addServerMetrics } from "./member/metrics.js";
 export { InternalOp, Permission } from "../apply/index.js";
 export { anonymousCaller, type Callers, invalidTokenCaller } from "./requests/callers.js";
 export type { MemberSnapshots, OpenSnapshot } from "./raft/snapshot-sender.js";
-export { raftProtocolOptions } from "./raft/raft-node.js";
+export { raftStatusOf } from "./raft/raft-status.js";
 export { PeerService } from "./member/peer-service.js";
 export { Defragmentations, type DefragmentListener } from "./maintenance/defragmentations.js";
 export { Replies, type ErrorSink } from "./requests/replies.js";

@@ -63,7 +63,11 @@ const rows: Readonly<Record<OptionName, Row>> = {
   ],
   "heartbeat-interval": ["sets the length of a tick", core, "--heartbeat-interval"],
   "election-timeout": ["campaigns after this time without a leader", core, "--election-timeout"],
-  "initial-election-tick-advance": ["shortens the first election timeout", core, "--initial-election-tick-advance"],
+  "initial-election-tick-advance": [
+    "shortens the first election timeout",
+    "src/server/raft/first-election.test.ts",
+    "--initial-election-tick-advance",
+  ],
   "listen-peer-urls": ["listens there for peers", memberFlags, "--listen-peer-urls="],
   "listen-client-urls": ["listens there for clients", listeners, "--listen-client-urls"],
   "listen-client-http-urls": [
@@ -198,7 +202,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "--auth-root-password-file",
   ],
   "rejoin-after-loss": ["has no such option", "test/e2e/member-repair.test.ts", "--rejoin-after-loss"],
-  "pre-vote": ["runs a pre-vote before campaigning", "src/server/raft/raft-node.test.ts", "--pre-vote"],
+  "pre-vote": ["runs a pre-vote before campaigning", "src/server/raft/make-raft-loop.test.ts", "--pre-vote"],
   "auto-compaction-mode": ["compacts by time or by revision", core, "--auto-compaction-mode"],
   "auto-compaction-retention": ["retains this much history", core, "--auto-compaction-retention"],
   "v2-deprecation": ["logs that the option is ignored", "src/platform/config/load.test.ts", "--v2-deprecation"],

@@ -2,7 +2,7 @@
  * The states of a cluster and the steps between them. Millions of cluster states combine only thousands of member
  * states, so the real code runs once for each member state and input, and the result is cached.
  */
-import { messageName, type Message } from "../../src/raft/index.js";
+import type { Message } from "../../src/raft/index.js";
 import { History, type Fact } from "./history.js";
 import { Host, type ClusterConfig, type Input } from "./host.js";
 import { fingerprint } from "./transparent-raft.js";
@@ -15,13 +15,19 @@ export interface Step {
   readonly input: Input;
 }
 
+/**
+ * How a step is taken. A duplicated message stays in flight after its delivery. A grouped input shares one `flush` with
+ * the member's next input.
+ */
+export type Manner = "plain" | "duplicated" | "grouped";
+
 interface MemberState {
   readonly id: number;
   /** Inputs that lead a new member to this state. */
-  readonly inputs: readonly Input[];
+  readonly inputs: readonly (readonly [input: Input, isGrouped: boolean])[];
   readonly durableTerms: readonly number[];
-  /** Null if the step has no effect. */
-  readonly transitions: Map<Step, Transition | null>;
+  /** By twice the step's ID, plus one if it is grouped. Null if the step has no effect. */
+  readonly transitions: Map<number, Transition | null>;
 }
 
 interface Transition {
@@ -67,10 +73,12 @@ export class Cluster {
   }
 
   /** Returns the state after a step, or null if the step has no effect. Throws if it violates a property. */
-  take(state: ClusterState, step: Step): ClusterState | null {
+  take(state: ClusterState, step: Step, manner: Manner = "plain"): ClusterState | null {
     const from = state.members[step.member - 1]!;
-    let transition = from.transitions.get(step);
-    if (transition === undefined) from.transitions.set(step, (transition = this.#run(from, step)));
+    const isGrouped = manner === "grouped";
+    const key = 2 * step.id + Number(isGrouped);
+    let transition = from.transitions.get(key);
+    if (transition === undefined) from.transitions.set(key, (transition = this.#run(from, step, isGrouped)));
     if (transition === null) return null;
     const members = state.members.slice();
     members[step.member - 1] = transition.next;
@@ -79,41 +87,53 @@ export class Cluster {
       if (fact.kind === "committed" && fact.entryTerms.length > history.committedEntries) checkQuorum(members, fact);
       history = history.with(fact);
     }
-    const delivered = state.network.indexOf(step);
+    const delivered = manner === "duplicated" ? -1 : state.network.indexOf(step);
     const network = state.network.filter((_, i) => i !== delivered);
     for (const message of transition.sent) network.push(message);
     return { members, network, history };
   }
 
-  #run(from: MemberState, { member, input }: Step): Transition | null {
+  #run(from: MemberState, { member, input }: Step, isGrouped: boolean): Transition | null {
     const host = new Host(BigInt(member), this.#config);
-    for (const earlier of from.inputs) host.handle(earlier);
-    const { messages, facts } = host.handle(input);
-    const next = this.#stateOf(host, [...from.inputs, input]);
+    for (const earlier of from.inputs) host.handle(...earlier);
+    const { messages, facts } = host.handle(input, isGrouped);
+    const next = this.#stateOf(host, [...from.inputs, [input, isGrouped]]);
     if (next === from && messages.length === 0 && facts.length === 0) return null;
     const sent = messages.map((message) => this.step(Number(message.to), { kind: "receive", message }));
     return { next, sent, facts: facts.map((fact) => intern(this.#facts, fact, () => fact)) };
   }
 
-  #stateOf({ state, durableTerms }: Host, inputs: readonly Input[]): MemberState {
+  #stateOf({ state, durableTerms }: Host, inputs: MemberState["inputs"]): MemberState {
     return intern(this.#memberStates, state, (id) => ({ id, inputs, durableTerms, transitions: new Map() }));
   }
 }
 
 function checkQuorum(
   members: readonly MemberState[],
-  { entryTerms, voters }: Extract<Fact, { kind: "committed" }>,
+  { entryTerms, voterSets }: Extract<Fact, { kind: "committed" }>,
 ): void {
   const last = entryTerms.length - 1;
-  const holders = voters.filter((id) => members[Number(id) - 1]!.durableTerms[last] === entryTerms[last]);
-  if (2 * holders.length <= voters.length)
-    throw new Error(`commit by a quorum: the entry is durable only on [${holders.join()}]`);
+  for (const voters of voterSets) {
+    const holders = voters.filter((id) => members[Number(id) - 1]!.durableTerms[last] === entryTerms[last]);
+    if (2 * holders.length <= voters.length)
+      throw new Error(`commit by a quorum: the entry is durable only on [${holders.join()}] of [${voters.join()}]`);
+  }
 }
 
-function describeMessage({ type, from, term, index, reject }: Message): string {
-  return `${messageName(type)} from ${from}, term ${term}, index ${index}${reject ? ", rejected" : ""}`;
+/** Lists the numbers of a message, and the flags that are set. */
+function describeMessage({ kind, from, to: _to, ...fields }: Message): string {
+  const details = Object.entries(fields).flatMap(([name, value]) => {
+    if (typeof value === "number") return [`${name} ${value}`];
+    return value === true ? [name] : [];
+  });
+  return [`${kind} from ${from}`, ...details.sort()].join(", ");
 }
 
-export function describeStep({ member, input }: Step): string {
-  return `member ${member}: ${input.kind === "receive" ? describeMessage(input.message) : Object.values(input).join(" ")}`;
+function describeInput(input: Input): string {
+  if (input.kind === "receive") return describeMessage(input.message);
+  return input.kind === "confChange" ? `confChange ${JSON.stringify(input.change)}` : Object.values(input).join(" ");
+}
+
+export function describeStep({ member, input }: Step, manner: Manner = "plain"): string {
+  return `member ${member}: ${describeInput(input)}${manner === "plain" ? "" : ` (${manner})`}`;
 }

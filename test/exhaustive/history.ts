@@ -12,7 +12,8 @@ export type Fact =
       readonly kind: "committed";
       readonly term: number;
       readonly entryTerms: readonly number[];
-      readonly voters: readonly bigint[];
+      /** One set of voters, or two in a joint configuration. */
+      readonly voterSets: readonly (readonly bigint[])[];
     }
   | { readonly kind: "readStarted"; readonly label: number }
   | { readonly kind: "readConfirmed"; readonly label: number; readonly entries: number };

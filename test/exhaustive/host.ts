@@ -1,22 +1,33 @@
 /**
- * Runs one real `RawNode` on a model of its WAL and apply thread. It follows the rules of `RaftLoop`: writes complete
- * in order, and the commit index is written only together with entries or a vote. The database is never flushed, so a
- * restart applies the whole Raft log again.
+ * Runs one real `RaftNode` on a model of its WAL and apply thread. Writes complete in order. The database is flushed
+ * only by a compaction, so a restart applies all later entries again.
  */
-import assert from "node:assert/strict";
-import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
-import { emptyConfState, type ConfChangeType, type HardState } from "../../src/proto/index.js";
-import { ConfChangeTransition, none, Role, type Message, type RawNode } from "../../src/raft/index.js";
-import { raftProtocolOptions } from "../../src/server/index.js";
+import { EntryBatch, EntryType, silentLogger } from "../../src/platform/base/index.js";
+import { emptyConfState } from "../../src/proto/index.js";
+import { none, type Message, type RaftNode, type RaftPorts } from "../../src/raft/index.js";
 import { durabilityViolation } from "../simulation/message-durability.js";
+import {
+  baseIndex,
+  changeProposal,
+  compacted,
+  isConfChange,
+  singleEntries,
+  termAt,
+  termsOf,
+  withApplied,
+  withEntries,
+  type Change,
+  type Disk,
+  type Machine,
+} from "./disk.js";
 import type { Fact } from "./history.js";
 
 export interface ClusterConfig {
-  readonly RawNode: typeof RawNode;
+  readonly RaftNode: typeof RaftNode;
   readonly voters: readonly bigint[];
   readonly learners: readonly bigint[];
   readonly preVote: boolean;
-  /** If false, a message may leave before its state is durable, and only the consequences are violations. */
+  /** If false, a member may rely on state that is not durable, and only the consequences are violations. */
   readonly checksDurability: boolean;
 }
 
@@ -28,90 +39,143 @@ export type Input =
   | { readonly kind: "crash" }
   /** Time passes: until a member campaigns, until a follower's leader lease ends, or for one tick of a leader. */
   | { readonly kind: "timeout" | "leaseEnd" | "leaderTick" }
+  /** The member is idle, and so sends and writes its commit index. */
+  | { readonly kind: "idle" }
   /** The member is told, truly or not, that its leader has exited. */
   | { readonly kind: "leaderExited" }
+  /** The member flushes its database, and drops the applied entries from its Raft log and its WAL. */
+  | { readonly kind: "compact" }
+  /** The member is told, truly or not, how its oldest snapshot transfer has ended. */
+  | { readonly kind: "snapshotDelivered" | "snapshotFailed" }
   /** `label` is a byte that distinguishes the request from all others. */
   | { readonly kind: "propose" | "read"; readonly label: number }
-  | { readonly kind: "transfer"; readonly to: bigint }
-  | { readonly kind: "confChange"; readonly type: ConfChangeType; readonly nodeId: bigint };
+  | { readonly kind: "transfer" | "unreachable"; readonly to: bigint }
+  | { readonly kind: "confChange"; readonly change: Change | "leave" };
 
 export interface Output {
   readonly messages: Message[];
   readonly facts: Fact[];
 }
 
-/** The Raft log starts after this entry, which has term 1. */
-export const baseIndex = 1;
+interface Write {
+  readonly number: number;
+  /** The contents of the disk after the write. */
+  disk: Disk;
+  readonly isSnapshot: boolean;
+  readonly acknowledgments: Message[];
+}
+
 /** The smallest valid value, so that few states differ only in elapsed time. */
 const electionTicks = 2;
 const campaignTicksMax = 20;
 
-interface Disk {
-  readonly hardState: HardState;
-  /** One batch per entry. */
-  readonly entries: readonly EntryBatch[];
-}
-
-const entryAt = ({ entries }: Disk, index: number): EntryBatch | undefined => entries[index - baseIndex - 1];
-const termAt = (disk: Disk, index: number): number => (index === baseIndex ? 1 : (entryAt(disk, index)?.term ?? 0));
-const singleEntries = (batches: readonly EntryBatch[]): EntryBatch[] =>
-  batches.flatMap((batch) =>
-    Array.from(batch.types, (_, i) => batch.slice(batch.firstIndex + i, batch.firstIndex + i)),
-  );
-const isConfChange = ({ types }: EntryBatch): boolean => types[0] !== EntryType.Normal;
-
 export class Host {
   readonly #id: bigint;
   readonly #config: ClusterConfig;
-  #node: RawNode;
-  #disk: Disk = { hardState: { term: 1, vote: none, commit: baseIndex }, entries: [] };
-  /** Pending writes, each with the contents of the disk after it. */
-  #writes: { readonly disk: Disk; readonly responses: Message[] }[] = [];
-  #applies: Message[] = [];
+  #node!: RaftNode;
+  #disk: Disk;
+  #writes: Write[] = [];
+  #machine!: Machine;
+  /** The entries and snapshots that wait for the apply thread. The first one is a configuration change. */
+  #applies: (EntryBatch | Machine)[] = [];
+  /** Covers the entries before the Raft log in memory. */
+  #base!: Machine;
+  #transfers: { readonly to: bigint; readonly term: number; readonly index: number }[] = [];
+  /** The last term and commit index that were reported as facts. */
+  #reported = { leaderTerm: 0, commit: baseIndex };
   #output: Output = { messages: [], facts: [] };
 
   constructor(id: bigint, config: ClusterConfig) {
     this.#id = id;
     this.#config = config;
-    this.#node = this.#start();
+    const confState = { ...emptyConfState, voters: config.voters, learners: config.learners };
+    const snapshot = { index: baseIndex, term: 1, confState, data: new Uint8Array() };
+    this.#disk = { hardState: { term: 1, vote: none, commit: baseIndex }, snapshot, entries: [] };
+    this.#start();
   }
 
   /** Everything that determines the member's future behavior. */
   get state(): unknown {
-    return [this.#node, this.#disk, this.#writes, this.#applies];
+    return [this.#node, this.#disk, this.#writes, this.#machine, this.#applies, this.#transfers];
   }
 
   /** The terms of the durable entries after `baseIndex`. */
   get durableTerms(): number[] {
-    return this.#disk.entries.map(({ term }) => term);
+    return termsOf(this.#disk);
   }
 
-  #start(): RawNode {
-    const { voters, learners, preVote } = this.#config;
-    const confState = { ...emptyConfState, voters, learners };
-    return new this.#config.RawNode({
-      ...raftProtocolOptions(preVote),
+  /** The terms of the entries after `baseIndex` in the Raft log, including the compacted ones. */
+  get #terms(): number[] {
+    const { log } = this.#node;
+    const terms = [...this.#base.data];
+    for (let index = log.prevIndex + 1; index <= log.lastIndex; index++) terms.push(log.termAt(index));
+    return terms;
+  }
+
+  #start(): void {
+    const { hardState, snapshot, entries } = this.#disk;
+    const { index, term, confState } = snapshot;
+    [this.#writes, this.#applies, this.#transfers] = [[], [], []];
+    this.#machine = this.#base = snapshot;
+    const settings = {
       id: this.#id,
       electionTicks,
+      preVote: this.#config.preVote,
       // One entry per append, so that followers can hold any prefix of the leader's Raft log.
-      maxSizePerMessage: 1,
-      maxApplyingSize: 1 << 20,
-      maxInflightMessages: 512,
-      maxUncommittedSize: 1 << 20,
+      appendBytesMax: 1,
+      windowAppendsMax: 512,
+      windowBytesMax: 1 << 20,
+      applyingBytesMax: 1 << 20,
+      unappliedBytesMax: 1 << 20,
       // The search decides when a member times out.
       prng: { below: () => 0, uint32: () => 0 },
-      snapshot: () => null,
-      initialState: { ...this.#disk, confState, prevIndex: baseIndex, prevTerm: 1, applied: baseIndex },
-    });
+      logger: silentLogger,
+    };
+    const recovered = { hardState, prevIndex: index, prevTerm: term, entries, appliedIndex: index, confState };
+    this.#node = new this.#config.RaftNode(settings, this.#ports(), recovered);
   }
 
-  /** Processes an input and all the work that results, except for pending writes and configuration changes. */
-  handle(input: Input): Output {
+  #ports(): RaftPorts {
+    return {
+      write: (hardState, batches) => {
+        const added = singleEntries(batches);
+        const disk = withEntries(this.#writes.at(-1)?.disk ?? this.#disk, hardState, added);
+        for (const { firstIndex: index, term, bytes } of added) {
+          const contents = `[${bytes.join()}] after term ${termAt(termsOf(disk), index - 1)}`;
+          this.#output.facts.push({ kind: "appended", position: `${index} of term ${term}`, contents });
+        }
+        return this.#write(disk, false);
+      },
+      writeSnapshot: (hardState, snapshot) => this.#write({ hardState, snapshot, entries: [] }, true),
+      send: (message) => this.#send(message),
+      sendWhenDurable: (acknowledgment, write) => {
+        // The real host may accept or decline, so half of the members do each.
+        if (this.#id % 2n === 0n) return false;
+        this.#writes.find(({ number }) => number === write)!.acknowledgments.push(acknowledgment);
+        return true;
+      },
+      hasRoom: () => true,
+      sendSnapshot: (to, term) => {
+        const snapshot = this.#canFlush ? this.#machine : this.#disk.snapshot;
+        this.#transfers.push({ to, term, index: snapshot.index });
+        this.#send({ kind: "snapshot", from: this.#id, to, term, snapshot });
+      },
+      wantsEntriesAhead: () => true,
+      readConfirmed: (context, index) =>
+        void this.#output.facts.push({ kind: "readConfirmed", label: context[0]!, entries: index - baseIndex }),
+    };
+  }
+
+  /**
+   * Processes an input and all the work that results, except for pending writes and configuration changes. If the input
+   * `isGrouped` with the next one, that work waits until then.
+   */
+  handle(input: Input, isGrouped: boolean): Output {
     this.#output = { messages: [], facts: [] };
     this.#dispatch(input);
-    this.#node.setAppliesAhead(true);
-    while (this.#node.hasReady()) this.#processReady();
-    if (this.#config.checksDurability) this.#checkCommitLimit();
+    this.#report();
+    if (!isGrouped) this.#flush();
+    if (this.#config.checksDurability) this.#checkDurable(this.#node.durableIndex);
     return this.#output;
   }
 
@@ -119,120 +183,171 @@ export class Host {
     const node = this.#node;
     switch (input.kind) {
       case "receive":
-        return assert.doesNotMatch(node.step(input.message), /invalidMessage|localMessage|commitBeyondLog/);
+        return this.#receive(input.message);
       case "sync":
         return this.#sync();
       case "apply":
         return this.#applyNext();
       case "crash":
-        this.#writes = [];
-        this.#applies = [];
-        this.#node = this.#start();
-        return;
+        return this.#start();
       case "timeout":
-        for (let i = 0; node.role !== Role.Leader && i < campaignTicksMax && !node.hasReady(); i++) node.tick();
-        return;
+        return this.#timeOut();
       case "leaseEnd":
-        for (let i = 0; node.role === Role.Follower && node.lead !== none && i < electionTicks; i++) node.tick();
+        for (let i = 0; node.role === "follower" && node.leader !== none && i < electionTicks; i++) node.tick();
         return;
       case "leaderTick":
-        if (node.role === Role.Leader) node.tick();
+        if (node.role === "leader") node.tick();
         return;
+      case "idle":
+        this.#flush();
+        node.sendCommit();
+        return node.saveCommit();
       case "leaderExited":
         return node.leaderExited();
+      case "compact":
+        return this.#compact();
+      case "snapshotDelivered":
+      case "snapshotFailed": {
+        const ended = this.#transfers.shift();
+        if (ended === undefined) return;
+        return node.snapshotEnded(ended.to, ended.term, input.kind === "snapshotFailed" ? null : ended.index);
+      }
       case "propose":
         node.propose(
           EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: Uint8Array.of(input.label) }),
         );
         return;
       case "read":
-        if (node.lead !== none) this.#output.facts.push({ kind: "readStarted", label: input.label });
-        return node.readIndex(Uint8Array.of(input.label));
+        if (node.leader !== none) this.#output.facts.push({ kind: "readStarted", label: input.label });
+        return node.read(Uint8Array.of(input.label));
       case "transfer":
-        return node.transferLeader(input.to);
+        return node.transferLeadership(input.to);
+      case "unreachable":
+        return node.unreachable(input.to);
       case "confChange":
-        // Fields 2 and 3 of raftpb.ConfChange.
-        node.proposeConfChange(EntryType.ConfChange, Uint8Array.of(0x10, input.type, 0x18, Number(input.nodeId)));
+        node.propose(changeProposal(input.change));
     }
   }
 
-  #processReady(): void {
+  #receive(message: Message): void {
+    const outcome = this.#node.receive(message);
+    if (outcome === "invalid") throw new Error(`valid messages: member ${this.#id} rejects a ${message.kind}`);
+    if (outcome === "logLost") throw new Error(`acknowledged entries stay: member ${this.#id} has lost some`);
+    if (message.kind === "snapshot" && this.#node.log.prevIndex !== this.#base.index) this.#base = message.snapshot;
+  }
+
+  #timeOut(): void {
     const node = this.#node;
-    const { facts } = this.#output;
-    const { softState, hardState, messages, append, apply, readStates, mustSync } = node.ready();
-    const termsUpTo = (last: number): number[] =>
-      Array.from({ length: last - baseIndex }, (_, i) => node.termOf(baseIndex + 1 + i));
     const { term } = node;
-    if (softState?.role === Role.Leader) facts.push({ kind: "elected", term, entryTerms: termsUpTo(node.lastIndex) });
-    if (hardState !== null)
-      facts.push({ kind: "committed", term, entryTerms: termsUpTo(hardState.commit), voters: node.confState.voters });
-    for (const { index, context } of readStates)
-      facts.push({ kind: "readConfirmed", label: context[0]!, entries: index - baseIndex });
-    for (const message of messages) this.#route(message);
-    if (append !== null) this.#append(append, mustSync);
-    if (apply === null) return;
-    // Raft's safety does not depend on when normal entries are applied.
-    if (this.#applies.push(apply) === 1 && !singleEntries(apply.entries).some(isConfChange)) this.#applyNext();
+    const isWaiting = (): boolean => node.role !== "leader" && node.term === term && this.#output.messages.length === 0;
+    for (let i = 0; isWaiting() && i < campaignTicksMax; i++) node.tick();
   }
 
-  #append(append: Message, mustSync: boolean): void {
-    if (mustSync) this.#write(singleEntries(append.entries));
-    const pending = this.#writes.at(-1);
-    if (pending !== undefined) pending.responses.push(...append.responses);
-    else for (const response of append.responses) this.#route(response);
-  }
-
-  #write(added: readonly EntryBatch[]): void {
-    const { entries } = this.#writes.at(-1)?.disk ?? this.#disk;
-    const kept = entries.filter(({ firstIndex }) => firstIndex < (added[0]?.firstIndex ?? Infinity));
-    const disk = { hardState: this.#node.hardState, entries: [...kept, ...added] };
-    this.#writes.push({ disk, responses: [] });
-    for (const { firstIndex: index, term, bytes } of added) {
-      const contents = `[${bytes.join()}] after term ${termAt(disk, index - 1)}`;
-      this.#output.facts.push({ kind: "appended", position: `${index} of term ${term}`, contents });
+  #flush(): void {
+    const node = this.#node;
+    for (let isBusy = true; isBusy;) {
+      node.flush();
+      this.#report();
+      const { index } = this.#machine;
+      this.#take(false);
+      this.#take(true);
+      // Raft's safety does not depend on when normal entries are applied.
+      const isChange = (work: EntryBatch | Machine): boolean => work instanceof EntryBatch && isConfChange(work);
+      while (this.#applies.length > 0 && !isChange(this.#applies[0]!)) this.#applyNext();
+      isBusy = this.#machine.index !== index;
     }
+    this.#checkConfiguration();
+  }
+
+  /** Reports an election and a change of the commit index. */
+  #report(): void {
+    const { role, term, commitIndex: commit, confState } = this.#node;
+    const { facts } = this.#output;
+    const leaderTerm = role === "leader" ? term : 0;
+    if (leaderTerm > this.#reported.leaderTerm) facts.push({ kind: "elected", term, entryTerms: this.#terms });
+    if (commit !== this.#reported.commit) {
+      const voterSets = [confState.voters, confState.votersOutgoing].filter((voters) => voters.length > 0);
+      facts.push({ kind: "committed", term, entryTerms: this.#terms.slice(0, commit - baseIndex), voterSets });
+    }
+    this.#reported = { leaderTerm, commit };
+  }
+
+  #write(disk: Disk, isSnapshot: boolean): number {
+    // The numbers start again whenever no write is in flight, so that equal states have equal numbers.
+    const number = (this.#writes.at(-1)?.number ?? 0) + 1;
+    this.#writes.push({ number, disk, isSnapshot, acknowledgments: [] });
+    return number;
   }
 
   #sync(): void {
     const write = this.#writes.shift();
     if (write === undefined) return;
     this.#disk = write.disk;
-    for (const response of write.responses) this.#route(response);
+    if (write.isSnapshot) this.#applies.push(write.disk.snapshot);
+    for (const acknowledgment of write.acknowledgments) this.#send(acknowledgment);
+    this.#node.durable(write.number);
+  }
+
+  #take(isAheadOfWal: boolean): void {
+    for (const entry of singleEntries(this.#node.takeCommitted(isAheadOfWal))) {
+      if (entry.firstIndex > this.#node.commitIndex) throw new Error("only committed entries are applied");
+      if (this.#config.checksDurability && (!isAheadOfWal || isConfChange(entry))) this.#checkDurable(entry.firstIndex);
+      this.#applies.push(entry);
+    }
   }
 
   #applyNext(): void {
-    const apply = this.#applies.shift();
-    if (apply === undefined) return;
-    for (const { bytes, firstIndex } of singleEntries(apply.entries).filter(isConfChange)) {
-      // `#dispatch` encoded the type.
-      const changes = [{ type: bytes[1] as ConfChangeType, nodeId: BigInt(bytes[3]!) }];
-      this.#node.applyConfChange({ transition: ConfChangeTransition.Auto, changes }, firstIndex);
-    }
-    for (const response of apply.responses) this.#route(response);
+    const work = this.#applies.shift();
+    if (work === undefined) return;
+    const isEntry = work instanceof EntryBatch;
+    if (!isEntry && work.index <= this.#machine.index) throw new Error("apply in order: a snapshot undoes entries");
+    this.#machine = isEntry ? withApplied(this.#machine, work) : work;
+    const { index, confState } = this.#machine;
+    if (isEntry && isConfChange(work)) this.#node.confChangeApplied(index, confState);
+    else this.#node.applied(index);
   }
 
-  #route(message: Message): void {
-    if (message.to === this.#id) return void this.#node.stepStorageResponse(message);
+  /** Whether the database may be flushed: it is ahead of the stored snapshot, but not of the WAL. */
+  get #canFlush(): boolean {
+    return this.#machine.index > this.#disk.snapshot.index && this.#machine.index <= this.#node.durableIndex;
+  }
+
+  #compact(): void {
+    if (!this.#canFlush) return;
+    const machine = this.#machine;
+    this.#node.compact(machine.index);
+    if (machine.index > this.#base.index) this.#base = machine;
+    this.#disk = compacted(this.#disk, machine);
+    for (const write of this.#writes) write.disk = compacted(write.disk, machine);
+  }
+
+  #send(message: Message): void {
     if (this.#config.checksDurability) this.#checkDurability(message);
     this.#output.messages.push(message);
   }
 
-  /** Checks that the disk has the entries that the database may commit, and the active configuration. */
-  #checkCommitLimit(): void {
-    const { stableIndex, confIndex } = this.#node;
-    for (const index of [stableIndex, confIndex])
-      if (termAt(this.#disk, index) !== this.#node.termOf(index))
-        throw new Error(`durability: member ${this.#id} relies on entry ${index}`);
+  /** Checks that Raft uses the configuration of the state machine, or of a snapshot that will replace it. */
+  #checkConfiguration(): void {
+    const [actual, expected] = [this.#node, this.#base.index > this.#machine.index ? this.#base : this.#machine].map(
+      ({ confState }) => [confState.voters, confState.votersOutgoing, confState.learners].join(" / "),
+    );
+    if (actual !== expected) throw new Error(`configuration: member ${this.#id} uses ${actual} instead of ${expected}`);
+  }
+
+  #checkDurable(index: number): void {
+    const term = termAt(this.durableTerms, index);
+    if (term === 0 || term !== termAt(this.#terms, index))
+      throw new Error(`durability: member ${this.#id} relies on entry ${index}`);
   }
 
   #checkDurability(message: Message): void {
-    const [node, disk] = [this.#node, this.#disk];
-    const hasHeld = (index: number, term: number): boolean => termAt(disk, index) === term;
+    const terms = this.durableTerms;
+    const hasHeld = (index: number, term: number): boolean => termAt(terms, index) === term;
     const violation = durabilityViolation(message, {
       id: this.#id,
-      disk: { hardState: disk.hardState, lastIndex: baseIndex + disk.entries.length, hasHeld },
+      disk: { hardState: this.#disk.hardState, lastIndex: baseIndex + terms.length, hasHeld },
       // Within a term, a follower keeps the entries that it has accepted from the leader.
-      leaderEntryTerm: (term, index) => (term === node.term ? node.termOf(index) : undefined),
+      leaderEntryTerm: (term, index) => (term === this.#node.term ? termAt(this.#terms, index) : undefined),
     });
     if (violation !== null) throw new Error(`durability: member ${this.#id} ${violation}`);
   }

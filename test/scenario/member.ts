@@ -1,118 +1,251 @@
-/**
- * A member in a transcript replay: a `RawNode`, an in-memory disk, and a state machine that appends the data of every
- * entry it applies.
- */
-import { EntryType, SeededPrng, type EntryBatch } from "../../src/platform/base/index.js";
-import { RawNode, type Message, type RawNodeConfig, type Snapshot } from "../../src/raft/index.js";
-import { decodeConfChange } from "./conf-change-text.js";
-import { type ConfState, emptyConfState } from "../../src/proto/index.js";
+/** A `RaftNode` with a host that records its outputs. Nothing is written, sent or applied until the test says so. */
+import assert from "node:assert/strict";
+import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
+import type { HardState } from "../../src/proto/index.js";
+import {
+  RaftNode,
+  type Acknowledgment,
+  type MemberProgress,
+  type Message,
+  type Outcome,
+  type RaftPorts,
+  type RaftSettings,
+  type Snapshot,
+} from "../../src/raft/index.js";
+import { applyChange } from "./changes.js";
+import type { Disk, Write } from "./disk.js";
+import { message, noBytes, proposal, split, textOf, type Fields, type Kind } from "./messages.js";
+import type { Safety } from "./safety.js";
 
-/** Options that the `add-nodes` command can set. */
-interface MemberOptions {
-  readonly config: Partial<RawNodeConfig>;
-  /** The member's initial snapshot. Index 0 means an empty member. */
-  readonly start: Snapshot;
-}
-
-export const electionTicks = 3;
-export const heartbeatTicks = 1;
-
-export class Member {
+export class Member implements RaftPorts {
   readonly id: bigint;
-  readonly node: RawNode;
-  readonly async: boolean;
-  /** Pending storage work. */
-  readonly appends: Message[] = [];
-  readonly applies: Message[] = [];
-  /** The state machine's state after each applied entry. The last one is used as the snapshot. */
-  readonly #history: Snapshot[];
-  /** The Raft log on disk. `#prevIndex` is the index just before its first entry. */
-  #disk: EntryBatch[] = [];
-  #prevIndex: number;
+  readonly disk: Disk;
+  node: RaftNode;
+  isUp = true;
 
-  constructor(id: bigint, options: MemberOptions) {
-    const { start, config } = options;
-    this.id = id;
-    this.async = config.asyncStorageWrites ?? false;
-    this.#history = [start];
-    this.#prevIndex = start.index;
-    this.node = new RawNode({
-      id,
-      electionTicks,
-      heartbeatTicks,
-      preVote: false,
-      checkQuorum: false,
-      maxSizePerMessage: Number.POSITIVE_INFINITY,
-      maxInflightMessages: 2 ** 31 - 1,
-      maxUncommittedSize: Number.POSITIVE_INFINITY,
-      asyncStorageWrites: false,
-      prng: new SeededPrng(Number(id)),
-      initialState: {
-        hardState: null,
-        confState: start.confState,
-        prevIndex: start.index,
-        prevTerm: start.term,
-        entries: [],
-        applied: start.index,
-      },
-      snapshot: () => this.snapshot,
-      ...config,
-    });
+  /** Messages that have left this member and have not arrived. */
+  readonly outbox: Message[] = [];
+  /** The snapshot messages whose outcome Raft still expects. */
+  readonly transfers = new Set<Message>();
+  /** WAL writes in flight, each with the acknowledgments that the host has agreed to send after it. */
+  readonly writes: (Write & { readonly acknowledgments: Acknowledgment[] })[] = [];
+  /** Entries and snapshots that wait for the state machine. */
+  readonly applying: (EntryBatch | Snapshot)[] = [];
+  /** The data of the normal entries that were applied. */
+  readonly values: string[] = [];
+  /** The index of each confirmed read, in the order of confirmation. */
+  readonly reads = new Map<string, number>();
+  snapshotsInstalled = 0;
+
+  /** While one of these is set, `work` completes no write, or applies nothing. */
+  isWalStalled = false;
+  isApplyStalled = false;
+  /** Whether the host wants to receive and apply entries ahead of the WAL. */
+  isAheadOfWal = false;
+  /** Whether the host accepts Raft's offers to send an acknowledgment. */
+  sendsAcknowledgments = false;
+  /** The members whose connection has no room. */
+  readonly congested = new Set<bigint>();
+
+  readonly #settings: RaftSettings;
+  readonly #safety: Safety;
+  /** The states of the state machine since the saved one. */
+  #states: Snapshot[];
+  #lastWrite = 0;
+
+  constructor(settings: RaftSettings, disk: Disk, safety: Safety) {
+    this.id = settings.id;
+    this.disk = disk;
+    this.#settings = settings;
+    this.#safety = safety;
+    this.#states = [disk.state];
+    this.node = new RaftNode(settings, this, disk.recover());
   }
 
-  get snapshot(): Snapshot {
-    return this.#history.at(-1)!;
+  // Raft's ports.
+
+  write(hardState: HardState, entries: readonly EntryBatch[]): number {
+    this.#safety.checkWrite(this, entries);
+    this.writes.push({ number: ++this.#lastWrite, hardState, entries, snapshot: null, acknowledgments: [] });
+    return this.#lastWrite;
   }
 
-  /** The first and last index on disk. */
-  get range(): { first: number; last: number } {
-    return { first: this.#prevIndex + 1, last: this.#disk.at(-1)?.lastIndex ?? this.#prevIndex };
+  writeSnapshot(hardState: HardState, snapshot: Snapshot): number {
+    this.writes.push({ number: ++this.#lastWrite, hardState, entries: [], snapshot, acknowledgments: [] });
+    return this.#lastWrite;
   }
 
-  get disk(): readonly EntryBatch[] {
-    return this.#disk;
+  send(m: Message): void {
+    this.#safety.checkMessage(this, m);
+    this.outbox.push(m);
   }
 
-  compact(index: number): void {
-    this.#prevIndex = index;
-    this.#disk = slice(this.#disk, index + 1, Number.POSITIVE_INFINITY);
-    this.node.compact(index);
+  sendWhenDurable(acknowledgment: Acknowledgment, write: number): boolean {
+    if (!this.sendsAcknowledgments) return false;
+    this.writes.find(({ number }) => number === write)!.acknowledgments.push(acknowledgment);
+    return true;
   }
 
-  write(entries: readonly EntryBatch[], snapshot: Snapshot | null): void {
-    if (snapshot !== null && snapshot.index !== 0) {
-      if (entries.length > 0) throw new Error("can't apply snapshot and entries at the same time");
-      this.#disk = [];
-      this.#prevIndex = snapshot.index;
-    } else if (entries.length > 0) {
-      const first = entries[0]!.firstIndex;
-      if (first > this.range.last + 1) throw new Error(`missing log entry before ${first}`);
-      this.#disk = [...slice(this.#disk, 0, first - 1), ...entries];
+  hasRoom(id: bigint): boolean {
+    return !this.congested.has(id);
+  }
+
+  sendSnapshot(to: bigint, term: number): void {
+    const m = message("snapshot", { from: this.id, to, term }, { snapshot: this.#durableState() });
+    this.transfers.add(m);
+    this.send(m);
+  }
+
+  wantsEntriesAhead(): boolean {
+    return this.isAheadOfWal;
+  }
+
+  readConfirmed(context: Uint8Array, index: number): void {
+    this.#safety.checkRead(textOf(context), index);
+    this.reads.set(textOf(context), index);
+  }
+
+  // Inputs.
+
+  propose(...values: string[]): Outcome {
+    return this.node.propose(proposal(...values));
+  }
+
+  read(name: string): void {
+    this.#safety.readBegins(name);
+    this.node.read(Buffer.from(name));
+  }
+
+  tick(count = 1): void {
+    for (let i = 0; i < count; i++) this.node.tick();
+  }
+
+  /** Receives a made-up message, by default in this member's term. It may be false, which ends the safety checks. */
+  receive<K extends Kind>(from: bigint, kind: K, fields: Fields<K> = {}): Outcome {
+    this.#safety.isEnabled = false;
+    return this.node.receive(message(kind, { from, to: this.id, term: this.node.term }, fields));
+  }
+
+  /** Receives a made-up message that must be accepted, and returns what `drain` does. */
+  respondTo<K extends Kind>(from: bigint, kind: K, fields: Fields<K> = {}): Message[] {
+    assert.equal(this.receive(from, kind, fields), "ok");
+    return this.drain();
+  }
+
+  // The host's steps.
+
+  flush(): void {
+    this.node.flush();
+    this.#safety.checkState(this);
+    this.applying.push(...split(this.node.takeCommitted(this.isAheadOfWal)));
+  }
+
+  completeWrite(): void {
+    const write = this.writes.shift()!;
+    this.disk.write(write);
+    if (write.snapshot !== null) this.applying.push(write.snapshot);
+    for (const acknowledgment of write.acknowledgments) this.send(acknowledgment);
+    this.node.durable(write.number);
+    this.#safety.checkState(this);
+  }
+
+  applyNext(): void {
+    const next = this.applying.shift()!;
+    if (next instanceof EntryBatch) this.#applyEntry(next);
+    else this.#install(next);
+    this.#safety.checkState(this);
+  }
+
+  #applyEntry(entry: EntryBatch): void {
+    const { firstIndex: index, term } = entry;
+    assert.equal(index, this.state.index + 1, "entries are applied in order");
+    this.#safety.checkApplied(entry);
+    const isChange = entry.types[0] !== EntryType.Normal;
+    const confState = isChange ? applyChange(this.state.confState, entry) : this.state.confState;
+    this.#states.push({ index, term, confState, data: noBytes });
+    if (isChange) return this.node.confChangeApplied(index, confState);
+    this.values.push(textOf(entry.bytes));
+    this.node.applied(index);
+  }
+
+  #install(snapshot: Snapshot): void {
+    this.#states = [snapshot];
+    this.snapshotsInstalled += 1;
+    this.node.applied(snapshot.index);
+  }
+
+  /** Flushes, writes and applies until nothing is left that is not stalled. */
+  work(): void {
+    for (;;) {
+      this.flush();
+      if (!this.isWalStalled && this.writes.length > 0) this.completeWrite();
+      else if (!this.isApplyStalled && this.applying.length > 0) this.applyNext();
+      else return;
     }
   }
 
-  apply(entries: readonly EntryBatch[]): void {
-    for (const batch of entries) {
-      for (let index = batch.firstIndex; index <= batch.lastIndex; index++) this.#applyEntry(batch, index);
-    }
+  /** Flushes, and takes the outbox. No write completes. */
+  take(): Message[] {
+    this.flush();
+    return this.outbox.splice(0);
   }
 
-  #applyEntry(batch: EntryBatch, index: number): void {
-    const { confState: before, data } = this.snapshot;
-    const type = batch.typeOf(index);
-    let update: Uint8Array = new Uint8Array(0);
-    let confState: ConfState = before;
-    if (type === EntryType.Normal) update = batch.dataOf(index);
-    else confState = this.node.applyConfChange(decodeConfChange(type, batch.dataOf(index)), index);
-    const state = new Uint8Array(Buffer.concat([data, update]));
-    this.#history.push({ index, term: batch.term, confState, data: state });
+  /** Works, and takes the outbox. */
+  drain(): Message[] {
+    this.work();
+    return this.outbox.splice(0);
   }
-}
 
-export const emptyStart: Snapshot = { index: 0, term: 0, confState: emptyConfState, data: new Uint8Array(0) };
+  /** Saves the state machine, as far as the WAL has its entries. */
+  save(): void {
+    this.disk.state = this.#durableState();
+    this.#states = this.#states.filter((state) => state === this.state || state.index >= this.disk.state.index);
+  }
 
-function slice(batches: readonly EntryBatch[], first: number, last: number): EntryBatch[] {
-  return batches
-    .filter((batch) => batch.lastIndex >= first && batch.firstIndex <= last)
-    .map((batch) => batch.slice(Math.max(first, batch.firstIndex), Math.min(last, batch.lastIndex)));
+  #durableState(): Snapshot {
+    const state = this.#states.findLast(({ index }) => index <= this.node.durableIndex);
+    return state !== undefined && state.index > this.disk.state.index ? state : this.disk.state;
+  }
+
+  /** Saves the state machine, and drops the entries that it covers. */
+  compact(): void {
+    this.save();
+    this.node.compact(this.disk.state.index);
+    this.disk.compact();
+  }
+
+  /** Loses the writes in flight, and everything that was applied since the last `save`. */
+  crash(): void {
+    this.isUp = false;
+    this.writes.length = this.applying.length = 0;
+    this.transfers.clear();
+    this.#states = [this.disk.state];
+  }
+
+  restart(): void {
+    this.crash();
+    this.node = new RaftNode(this.#settings, this, this.disk.recover());
+    this.isUp = true;
+  }
+
+  // State.
+
+  get state(): Snapshot {
+    return this.#states.at(-1)!;
+  }
+
+  /** The role, the term and the leader. */
+  get standing(): [RaftNode["role"], number, bigint] {
+    return [this.node.role, this.node.term, this.node.leader];
+  }
+
+  /** The term of each entry in the Raft log. */
+  get terms(): number[] {
+    const { log } = this.node;
+    return Array.from({ length: log.lastIndex - log.prevIndex }, (_, i) => log.termAt(log.prevIndex + 1 + i));
+  }
+
+  progressOf(id: bigint): MemberProgress {
+    return this.node.progress().find((each) => each.id === id)!;
+  }
 }

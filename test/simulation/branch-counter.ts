@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs";
 import type { Profiler } from "node:inspector";
 import { Session } from "node:inspector/promises";
-import { compiledUrl, type CodeLocation } from "./mutation.js";
-import { rareBranches } from "./rare-branches.js";
+import { compiledUrl } from "./mutation.js";
+import { rareBranches, type RareBranch } from "./rare-branches.js";
 
 /**
  * Starts counting, which must precede the import of the server's modules. Returns a function that returns the counts
@@ -19,13 +19,20 @@ export async function startCountingBranches(): Promise<() => Promise<Record<stri
   return async () => {
     const { result } = await session.post("Profiler.takePreciseCoverage");
     const scripts = new Map(result.map(({ url, functions }) => [url, functions]));
-    return Object.fromEntries(branches.map(({ name, url, offset }) => [name, countAt(scripts.get(url) ?? [], offset)]));
+    return Object.fromEntries(
+      branches.map(({ name, url, offset, minusOffset }) => {
+        const functions = scripts.get(url) ?? [];
+        return [name, countAt(functions, offset) - (minusOffset === null ? 0 : countAt(functions, minusOffset))];
+      }),
+    );
   };
 }
 
-function resolve(location: CodeLocation): { url: string; offset: number } {
-  const url = compiledUrl(location);
-  return { url: url.href, offset: readFileSync(url, "utf8").indexOf(location.find) };
+function resolve(branch: RareBranch): { url: string; offset: number; minusOffset: number | null } {
+  const url = compiledUrl(branch);
+  const text = readFileSync(url, "utf8");
+  const minusOffset = branch.minus === undefined ? null : text.indexOf(branch.minus);
+  return { url: url.href, offset: text.indexOf(branch.find), minusOffset };
 }
 
 /** Returns the count of the innermost range that contains `offset`. */

@@ -5,7 +5,7 @@
  */
 import type { StateSample } from "../../src/apply/index.js";
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
-import { lastIndexOf, messageName, MessageType, type Message } from "../../src/raft/index.js";
+import { lastIndexOf, type Append, type Message } from "../../src/raft/index.js";
 import { compareSamples } from "../../src/server/index.js";
 import type { LogDisk } from "./log-disk.js";
 import { durabilityViolation } from "./message-durability.js";
@@ -289,27 +289,27 @@ export class Checker {
   sent(member: CheckedMember, m: Message): void {
     const { id, disk, name } = member;
     const violation = durabilityViolation(m, { id, disk, leaderEntryTerm: this.#leaderEntryTerm });
-    if (violation !== null) this.#fail(`${messageName(m.type)} after durable`, `${name} ${violation}`);
-    switch (m.type) {
-      case MessageType.App:
+    if (violation !== null) this.#fail(`${m.kind} after durable`, `${name} ${violation}`);
+    switch (m.kind) {
+      case "append":
         this.leads(member, m.term);
         this.#noteReplicated(m);
         this.#checkCommitsOwnTerm(member, m.term, m.commit);
         break;
-      case MessageType.Heartbeat:
+      case "heartbeat":
         this.leads(member, m.term);
         // A heartbeat's commit index is capped at the follower's match index, so it may refer to an entry of any term.
         this.#observedCommit = Math.max(this.#observedCommit, m.commit);
         break;
-      case MessageType.Snap:
+      case "snapshot":
         this.leads(member, m.term);
-        this.#leaders.get(m.term)!.entryTerms.set(m.snapshot!.index, m.snapshot!.term);
+        this.#leaders.get(m.term)!.entryTerms.set(m.snapshot.index, m.snapshot.term);
         break;
-      case MessageType.Vote:
-        this.#checkSingleVote(member, m.term, id);
+      case "voteRequest":
+        if (!m.isPreVote) this.#checkSingleVote(member, m.term, id);
         break;
-      case MessageType.VoteResp:
-        if (!m.reject) this.#checkSingleVote(member, m.term, m.to);
+      case "voteResponse":
+        if (m.isGranted && !m.isPreVote) this.#checkSingleVote(member, m.term, m.to);
         break;
       default:
         break;
@@ -332,8 +332,8 @@ export class Checker {
       this.#fail("one leader per term", `${name} leads term ${term} again after a restart`);
   }
 
-  #noteReplicated(append: Message): void {
-    const entryTerm = append.entries.at(-1)?.term ?? append.logTerm;
+  #noteReplicated(append: Append): void {
+    const entryTerm = append.entries.at(-1)?.term ?? append.prevTerm;
     this.#leaders.get(append.term)!.entryTerms.set(lastIndexOf(append), entryTerm);
   }
 

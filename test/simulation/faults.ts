@@ -53,6 +53,10 @@ export class FaultInjector {
       case "cut":
         this.#cut(fault);
         break;
+      case "congestion":
+      case "falseUnreachable":
+        this.#disturbConnections(fault);
+        break;
       case "falseExit":
         this.#reportFalseExit(fault);
         break;
@@ -148,6 +152,16 @@ export class FaultInjector {
       if (observer === subject || process === null || !subject.up) continue;
       faultCounts.note("false exit report");
       process.main.run(netRandom.around(1), () => process.peers.handler?.peerExited(subject.id));
+    }
+  }
+
+  #disturbConnections(fault: Extract<Fault, { kind: "congestion" | "falseUnreachable" }>): void {
+    const { network, timeline } = this.#world;
+    const from = this.#member(fault.member);
+    for (const to of fault.peers.map((i) => this.#member(i))) {
+      if (to === from) continue;
+      if (fault.kind === "congestion") network.congest(from, to, fault, timeline.now + fault.forMs);
+      else network.reportUnreachable(from, to);
     }
   }
 

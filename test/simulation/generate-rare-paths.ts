@@ -1,6 +1,7 @@
 /**
  * Adds to a scenario what production reaches only with much data or an unusual network: small thresholds for the apply
- * thread, key index checkpoints, defragmentations, false reports of an exit and an outage of all disks.
+ * thread and for Raft, key index checkpoints, defragmentations, false reports of an exit, an outage of all disks,
+ * congested connections and reports of unreachable peers.
  */
 import { Random } from "./random.js";
 import { leader, type Fault, type Scenario } from "./scenario.js";
@@ -13,6 +14,9 @@ export function withRarePaths(scenario: Scenario): Scenario {
     withDefragmentations,
     withFalseExits,
     withStorageOutage,
+    withSmallRaftLimits,
+    withCongestion,
+    withUnreachableReports,
   ];
   return additions.reduce((before, add) => add(before), scenario);
 }
@@ -94,5 +98,47 @@ function withStorageOutage(scenario: Scenario): Scenario {
   const { seed, members, durationMs, electionMs } = scenario;
   if (members !== 3 || !new Random(seed, 116).oneIn(durationMs > 60_000 ? 1 : 8)) return scenario;
   const outage = { kind: "hungDisk", atMs: 0.35 * durationMs, forMs: 6 * electionMs } as const;
-  return { ...scenario, faults: [...scenario.faults, ...[0, 1, 2].map((member) => ({ ...outage, member }))] };
+  // The leader looks for a successor only among peers that have stored more than it has.
+  const first = { ...outage, atMs: outage.atMs - 0.2 * electionMs, member: leader };
+  return { ...scenario, faults: [...scenario.faults, first, ...[0, 1, 2].map((member) => ({ ...outage, member }))] };
+}
+
+function withSmallRaftLimits(scenario: Scenario): Scenario {
+  const random = new Random(scenario.seed, 117);
+  const limits = {
+    ...scenario.limits,
+    ...(random.oneIn(5) && { windowBytesMax: random.pick([1, 200]) }),
+    ...(random.oneIn(10) && { unappliedBytesMax: random.pick([300, 2000]) }),
+  };
+  return { ...scenario, limits };
+}
+
+/** Returns a member, usually the leader, and some or all of its peers. */
+function someConnections({ members }: Scenario, random: Random): { member: number; peers: number[] } {
+  const all = Array.from({ length: members }, (_, i) => i);
+  const member = random.oneIn(4) ? random.below(members) : leader;
+  return { member, peers: random.oneIn(3) ? all : all.filter(() => random.oneIn(2)) };
+}
+
+function withCongestion(scenario: Scenario): Scenario {
+  const random = new Random(scenario.seed, 118);
+  if (!random.oneIn(3)) return scenario;
+  const faults = someTimes(scenario, random).map((atMs): Fault => {
+    const forMs = random.pick([0.02, 0.3, 2]) * scenario.electionMs;
+    const room = { appendsMax: random.pick([0, 0, 1, 2]), dropsOthers: random.oneIn(4) };
+    return { kind: "congestion", atMs, forMs, ...someConnections(scenario, random), ...room };
+  });
+  return { ...scenario, faults: [...scenario.faults, ...faults] };
+}
+
+/** The real network reports some losses, and also a change of the path to a peer, which need not lose anything. */
+function withUnreachableReports(scenario: Scenario): Scenario {
+  const random = new Random(scenario.seed, 119);
+  if (random.oneIn(2)) return scenario;
+  const faults = someTimes(scenario, random).map((atMs): Fault => ({
+    kind: "falseUnreachable",
+    atMs,
+    ...someConnections(scenario, random),
+  }));
+  return { ...scenario, unreachableOneIn: random.pick([1, 3, 20]), faults: [...scenario.faults, ...faults] };
 }

@@ -134,9 +134,9 @@ class ScenarioGenerator {
       snapshotCount,
       catchupEntries: random.pick([1, 1, 1, 10, 5000]),
       limits: {
-        maxSizePerMessage: random.pick([1, 60, 300, 1 << 20]),
-        maxInflightMessages: random.pick([1, 3, 512]),
-        maxApplyingSize: random.pick([200, 64 << 20]),
+        appendBytesMax: random.pick([1, 60, 300, 1 << 20]),
+        windowAppendsMax: random.pick([1, 3, 512]),
+        applyingBytesMax: random.pick([200, 64 << 20]),
         snapshotGraceMs: random.pick([0, 0, 30_000]),
       },
       durationMs: this.#length.durationMs * this.#timeScale,

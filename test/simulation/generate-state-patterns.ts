@@ -139,8 +139,8 @@ function generateLargeValueWatchers(scenario: Scenario, random: Random): Partial
       progressEveryMs: null,
     };
   });
-  // With a low `maxApplyingSize`, a turn of the apply thread would never contain many events.
-  const limits = { ...scenario.limits, maxSizePerMessage: 1 << 20, maxApplyingSize: 64 << 20 };
+  // With a low `applyingBytesMax`, a turn of the apply thread would never contain many events.
+  const limits = { ...scenario.limits, appendBytesMax: 1 << 20, applyingBytesMax: 64 << 20 };
   const overrides = { operations: operations.sort((a, b) => a.atMs - b.atMs), watches, watchProgressMs: 100, limits };
   if (random.oneIn(3)) {
     const others = memberIndexes(scenario).filter((other) => other !== member);

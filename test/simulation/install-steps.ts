@@ -1,4 +1,4 @@
-/** Adds a delay and a crash point to each step of a snapshot installation. */
+/** Checks when a snapshot installation starts, and adds a delay and a crash point to each of its steps. */
 import { MemoryBackend } from "../../src/storage/backend/index.js";
 import type { FaultPoint } from "./simulated-wal.js";
 import type { SimulatedMember } from "./member.js";
@@ -21,6 +21,9 @@ export function observeInstall(member: SimulatedMember, backend: MemoryBackend, 
       applier.run(member.behavior.syncMs * diskRandom.pick(stepSyncs), resolve);
     });
   backend.beginInstall = async (file) => {
+    const snapshot = member.snapshots.get(file);
+    if (snapshot !== undefined && !member.disk.holds(snapshot.consistentIndex, snapshot.term))
+      member.world.fail("install after durable", `${member.name} installs ${file} before its WAL record is durable`);
     await step("beforeBuild");
     const fresh = await prototype.beginInstall.call(backend, file);
     await step("afterBuild");

@@ -38,7 +38,7 @@ async function run(
     preVote: true,
     snapshotCount: 20,
     catchupEntries: 5,
-    limits: { maxSizePerMessage: 500, maxInflightMessages: 8, maxApplyingSize: 2000, snapshotGraceMs: 500 },
+    limits: { appendBytesMax: 500, windowAppendsMax: 8, applyingBytesMax: 2000, snapshotGraceMs: 500 },
     durationMs: 14_000,
     weather: healthyNetwork,
     faults: [{ kind: "cut", atMs: partitionMs[0], forMs: partitionMs[1] - partitionMs[0], links }, ...faults],

@@ -33,7 +33,7 @@ async function run(members: number, faults: readonly Fault[], changes: Partial<S
     preVote: true,
     snapshotCount: 100_000,
     catchupEntries: 5000,
-    limits: { maxSizePerMessage: 1 << 20, maxInflightMessages: 512, maxApplyingSize: 64 << 20 },
+    limits: { appendBytesMax: 1 << 20, windowAppendsMax: 512, applyingBytesMax: 64 << 20 },
     durationMs: endMs,
     weather: healthyNetwork,
     faults,
@@ -103,7 +103,7 @@ for (const [what, fault] of [...faults, ["takes 300 ms", { ...slowDisk, member: 
 }
 
 test("a follower whose disk hangs keeps serving after the leader's window of unacknowledged appends is full", async () => {
-  const limits = { maxSizePerMessage: 1 << 20, maxInflightMessages: 8, maxApplyingSize: 64 << 20 };
+  const limits = { appendBytesMax: 1 << 20, windowAppendsMax: 8, applyingBytesMax: 64 << 20 };
   const member = (await run(3, [])).notes.find(({ kind }) => kind === "leader")!.member === "m0" ? 1 : 0;
   const trace = await run(3, [{ kind: "hungDisk", atMs: faultMs, member, forMs: 20_000 }], { limits });
   const calls = callsOf(trace, [faultMs, faultMs + 20_000], "");

@@ -105,7 +105,11 @@ export class LeaseChecks {
   /** Called when a client receives the response to a grant that it sent at the clock readings `requested`. */
   granted(id: bigint, { ttl, index, requested }: { ttl: number; index: number; requested: Clocks }): void {
     const fullTtl = { ms: 1000 * ttl, startClocks: requested };
-    this.#leases.set(id, { ttl, index, fullTtl, checkpoints: [], maybeRenewedUntilMs: this.#world.timeline.now });
+    // The response may come from a member that applied the grant long after the leader's first checkpoint.
+    const checkpoints = (this.#written.get(id) ?? []).filter(
+      (each) => each.committed && each.ms > 0 && each.index > index,
+    );
+    this.#leases.set(id, { ttl, index, fullTtl, checkpoints, maybeRenewedUntilMs: this.#world.timeline.now });
   }
 
   /** Called when a client sends a renewal or stops waiting for it. */

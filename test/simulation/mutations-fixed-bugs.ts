@@ -6,13 +6,6 @@ const setV8Flags = ["v8.setFlags", "FromString"].join("");
 
 export const fixedBugMutations: readonly Mutation[] = [
   {
-    name: "votes requested before the term is durable",
-    rule: "a member leads only in a term that is on its disk",
-    edits: [
-      edit("raft/election", "raft.sendAfterAppend({ type: MessageType.Vote,", "raft.send({ type: MessageType.Vote,"),
-    ],
-  },
-  {
     name: "responses overtake their lease events",
     rule: "the main thread has a lease's events before any client sees them",
     edits: [edit("apply/apply-thread", "leaseEvents.send(given.toMain);", "")],

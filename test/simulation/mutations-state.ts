@@ -39,19 +39,6 @@ const leases: readonly Mutation[] = [
     edits: [edit("state/lease/lease-clock", "this.#refresh(slot, now, Math.max(0, extendedUntil - now));", "")],
   },
   {
-    name: "a leader renews on a stale quorum confirmation",
-    rule: "a leader that may have been deposed confirms its quorum before it renews (thesis §6.4.1)",
-    // Check-quorum is disabled too, because it would almost always make the leader step down in time.
-    edits: [
-      edit(
-        "server/leases/lease-keeper",
-        "const confirmationValidTimeouts = 0.5;",
-        "const confirmationValidTimeouts = 4;",
-      ),
-      edit("raft/step", "checkQuorum(raft);", ";"),
-    ],
-  },
-  {
     name: "a renewal does not reset the checkpoint",
     rule: "a renewed lease keeps its full TTL on the next leader",
     edits: [
@@ -218,51 +205,9 @@ const membership: readonly Mutation[] = [
       edit("state/membership/conf-state", "return { ...state, voters, learners };", "return { ...state, learners };"),
     ],
   },
-  {
-    name: "Raft still counts a removed member",
-    rule: "a removed member does not count toward the quorum",
-    edits: [edit("raft/conf-change", "#remove(id) {\n        this.#voters.delete(id);", "#remove(id) {")],
-  },
-  {
-    name: "learners count toward the quorum",
-    rule: "learners do not vote (thesis §4.2.1)",
-    edits: [
-      edit(
-        "raft/tracker",
-        "this.#incoming = voters.map((id) => progress.get(id));",
-        "this.#incoming = [...voters, ...learners].map((id) => progress.get(id));",
-      ),
-    ],
-  },
-  {
-    name: "config changes overlap",
-    rule: "one change at a time (thesis §4.1)",
-    edits: [edit("raft/raft", "this.pendingConfIndex > this.log.applied", "false")],
-  },
-  {
-    name: "one half of a joint configuration decides",
-    rule: "both halves must agree (thesis §4.3)",
-    undetectable:
-      "etcd's API changes one member at a time and never enters a joint configuration; raft's transcripts cover this",
-    edits: [
-      edit(
-        "raft/quorum",
-        "return Math.min(majorityIndex(incoming), majorityIndex(outgoing));",
-        "return majorityIndex(incoming);",
-      ),
-    ],
-  },
 ];
 
 const snapshots: readonly Mutation[] = [
-  {
-    name: "an older snapshot is accepted",
-    rule: "a snapshot never discards committed entries (§7)",
-    edits: [
-      edit("raft/append", "if (snapshot.index <= log.committed)\n        return false;", ""),
-      edit("raft/log", "if (index <= this.#committed)\n            fail(", "if (false)\n            fail("),
-    ],
-  },
   {
     name: "an older snapshot is installed at startup",
     rule: "an installed snapshot is not installed again",
@@ -273,11 +218,6 @@ const snapshots: readonly Mutation[] = [
         "if (mark === undefined || mark.index === 0)",
       ),
     ],
-  },
-  {
-    name: "the configuration from before a snapshot is kept",
-    rule: "a snapshot replaces all of the state (§7)",
-    edits: [edit("raft/append", "switchToConf(raft, { confState, fresh });", "")],
   },
   {
     name: "in-memory state switches to a snapshot before the backend does",

@@ -20,7 +20,9 @@ test("every mutation matches the compiled server exactly once", () => {
 
 test("every rare branch matches the compiled server exactly once", () => {
   assert.deepEqual(
-    Object.entries(rareBranches).flatMap(([name, location]) => mismatches(name, [location])),
+    Object.entries(rareBranches).flatMap(([name, { file, find, minus }]) =>
+      mismatches(name, [{ file, find }, ...(minus === undefined ? [] : [{ file, find: minus }])]),
+    ),
     [],
   );
 });

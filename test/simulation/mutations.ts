@@ -5,49 +5,18 @@
 
 import { edit, type Mutation } from "./mutation.js";
 import { fixedBugMutations } from "./mutations-fixed-bugs.js";
+import { raftMutations } from "./mutations-raft.js";
 import { stateMutations } from "./mutations-state.js";
 
-const raftMutations: readonly Mutation[] = [
+const hostMutations: readonly Mutation[] = [
   {
     name: "vote not persisted",
     rule: "term and vote are durable before they take effect (figure 2)",
-    edits: [edit("server/raft/raft-loop", "if (entries.length > 0 || voteChanged)", "if (entries.length > 0)")],
-  },
-  {
-    name: "vote forgotten at a restart",
-    rule: "one vote per term, even across restarts (figure 2)",
-    edits: [edit("raft/raft", "this.#vote = hardState?.vote ?? none;", "this.#vote = none;")],
-  },
-  {
-    name: "vote sent before it is durable",
-    rule: "responses wait for the WAL write (figure 2)",
     edits: [
       edit(
-        "raft/election",
-        "raft.sendAfterAppend({ type, to: m.from, term: m.term });",
-        "raft.send({ type, to: m.from, term: m.term });",
-      ),
-    ],
-  },
-  {
-    name: "acknowledge before fsync",
-    rule: "a follower acknowledges only durable entries (§5.3)",
-    edits: [
-      edit(
-        "raft/append",
-        "raft.acknowledge(m.from, lastNew);",
-        "raft.send({ type: MessageType.AppResp, to: m.from, index: lastNew });",
-      ),
-    ],
-  },
-  {
-    name: "leader counts itself before fsync",
-    rule: "a leader counts itself only for durable entries (thesis §10.2.1)",
-    edits: [
-      edit(
-        "raft/raft",
-        "this.acknowledge(this.id, this.log.lastIndex);",
-        "this.tracker.progressOf(this.id).maybeUpdate(this.log.lastIndex); this.acknowledge(this.id, this.log.lastIndex);",
+        "server/raft/raft-loop",
+        "wal.append({ batches, hardState, token });",
+        "wal.append({ batches, hardState: { ...hardState, vote: none }, token });",
       ),
     ],
   },
@@ -57,8 +26,8 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "server/raft/raft-loop",
-        "if (this.#durableToken === this.#token)",
-        "this.#durableToken = this.#token;\n        if (true)",
+        "node.flush();",
+        "node.flush(); node.durable(writes.durableToken + writes.inFlight); node.flush();",
       ),
     ],
   },
@@ -68,113 +37,15 @@ const raftMutations: readonly Mutation[] = [
     edits: [
       edit(
         "server/raft/raft-loop",
-        "acknowledgeWhenDurable(response, this.#token,",
-        "acknowledgeWhenDurable(response, this.#token - 1,",
+        "this.#withDemand(acknowledgment, entries), token)",
+        "this.#withDemand(acknowledgment, entries), token - 1)",
       ),
     ],
   },
   {
-    name: "commit of entries of old terms",
-    rule: "a leader commits by counting only entries of its own term (§5.4.2)",
-    edits: [edit("raft/raft", "if (!this.log.matches(index, this.#term))", "if (false)")],
-  },
-  {
-    name: "votes for a shorter log",
-    rule: "a candidate's log is at least as up to date (§5.4.1)",
-    edits: [edit("raft/election", "if (!mayVote || !raft.log.isUpToDate(m.index, m.logTerm)) {", "if (!mayVote) {")],
-  },
-  {
-    name: "votes twice in one term",
-    rule: "one vote per term (§5.2)",
-    edits: [
-      edit("raft/election", "if (!mayVote || ", "if ("),
-      edit("raft/raft", "if (this.#vote !== none && this.#vote !== candidate) {", "if (false) {"),
-    ],
-  },
-  {
-    name: "half of the voters commit an entry",
-    rule: "a quorum is more than half of the voters",
-    edits: [
-      edit(
-        "raft/quorum",
-        "return indexes[count - (Math.floor(count / 2) + 1)];",
-        "return indexes[count - Math.floor(count / 2)];",
-      ),
-    ],
-  },
-  {
-    name: "elected by half",
-    rule: "an election requires more than half of the voters (§5.2)",
-    edits: [
-      edit(
-        "raft/quorum",
-        "const needed = Math.floor(ballots.length / 2) + 1;",
-        "const needed = Math.max(1, Math.floor(ballots.length / 2));",
-      ),
-    ],
-  },
-  {
-    name: "append without checking the preceding entry",
-    rule: "logs match up to the start of an append (§5.3)",
-    edits: [edit("raft/append", "if (!log.matches(m.index, m.logTerm)) {", "if (m.index > log.lastIndex) {")],
-  },
-  {
-    name: "every append truncates the log",
-    rule: "an append replaces only conflicting entries (figure 2)",
-    edits: [
-      edit(
-        "raft/append",
-        "const conflict = log.findConflict(m.entries);",
-        "const conflict = m.entries.length === 0 ? 0 : Math.max(m.index, log.committed) + 1;",
-      ),
-    ],
-  },
-  {
-    name: "committed entries are truncated",
-    rule: "committed entries never change (§5.4)",
-    edits: [
-      edit(
-        "raft/append",
-        "const conflict = log.findConflict(m.entries);",
-        "const conflict = m.entries.length === 0 ? 0 : m.index + 1;",
-      ),
-      edit("raft/append", "if (m.index < log.committed) {", "if (m.index + 3 < log.committed) {"),
-      edit("raft/append", "if (conflict <= log.committed)", "if (false)"),
-      edit("raft/log", "if (from <= this.#committed)", "if (false)"),
-    ],
-  },
-  {
-    name: "heartbeats commit entries that a follower may lack",
-    rule: "a heartbeat's commit index does not exceed the follower's match index (§5.3)",
-    edits: [
-      edit(
-        "raft/replication",
-        "const commit = Math.min(member.match, raft.log.committed);",
-        "const commit = raft.log.committed;",
-      ),
-    ],
-  },
-  {
-    name: "ReadIndex without a quorum",
-    rule: "a leader confirms its leadership before it serves a read (thesis §6.4)",
-    edits: [edit("raft/read-index", "if (needsNoHeartbeats ||", "if (true ||")],
-  },
-  {
-    name: "ReadIndex before a commit in the current term",
-    rule: "a new leader knows the commit index only after committing in its term (thesis §6.4)",
-    edits: [edit("raft/read-index", "if (!raft.committedInTerm) {", "if (false) {")],
-  },
-  {
-    name: "a follower's ReadIndex counts as a quorum",
-    rule: "the requester confirms a read only if it forms a quorum with the leader",
-    edits: [
-      edit(
-        "raft/read-index",
-        "return raft.tracker.quorumValue((id) => (id === raft.id || id === m.from ? 1 : 0)) === 1;",
-        "return true;",
-      ),
-    ],
-    test: { file: "test/exhaustive/search", name: "reads in a minority" },
+    name: "messages stay in the network's queue",
+    rule: "every group of inputs ends with a flush",
+    edits: [edit("server/raft/raft-loop", "this.#options.network.flush();", "")],
   },
   {
     name: "read released at any index",
@@ -197,15 +68,10 @@ const raftMutations: readonly Mutation[] = [
     edits: [edit("server/raft/raft-loop", "this.#options.apply.commitLimit(limit);", "")],
   },
   {
-    name: "a configuration change is applied ahead of the WAL",
-    rule: "a member applies only configuration changes that are durable in its own WAL",
-    edits: [edit("raft/log", "return hasConfChange ? this.#stable : this.#committed;", "return this.#committed;")],
-  },
-  {
     name: "entries are applied again after a restart",
     rule: "entries that the backend contains are not applied again",
     edits: [
-      edit("server/raft/raft-node", "applied: ready.consistentIndex,", "applied: log.mark.index,"),
+      edit("server/raft/make-raft-loop", "appliedIndex: ready.consistentIndex,", "appliedIndex: log.mark.index,"),
       edit("apply/write/applier", "this.#appliedIndex = options.backend.consistentIndex;", "this.#appliedIndex = 0;"),
       edit("storage/backend/memory-backend", "if (index <= this.#consistentIndex) {", "if (false) {"),
       edit("storage/backend/memory-backend", "if (term < this.#term)", "if (false)"),
@@ -215,7 +81,11 @@ const raftMutations: readonly Mutation[] = [
     name: "WAL released beyond the flushed index",
     rule: "the WAL keeps every entry that the backend may lose",
     edits: [
-      edit("server/raft/raft-loop", "Math.min(apply.progress.flushedIndex, node.appliedIndex)", "node.appliedIndex"),
+      edit(
+        "server/raft/raft-loop",
+        "Math.min(this.#options.apply.progress.flushedIndex, this.node.appliedIndex)",
+        "this.node.appliedIndex",
+      ),
     ],
   },
   {
@@ -277,8 +147,16 @@ const raftMutations: readonly Mutation[] = [
     name: "rejected config changes take effect",
     rule: "a config change that is rejected when applied has no effect",
     edits: [
-      edit("apply/write/cluster-applier", "nodeId: rejection === null ? change.nodeId : 0n,", "nodeId: change.nodeId,"),
-      edit("server/raft/raft-node", "nodeId: accepted ? nodeId : none", "nodeId"),
+      edit(
+        "apply/write/cluster-applier",
+        "confState: membership.confState ?? emptyConfState,",
+        "confState: applyConfChange(membership.confState ?? emptyConfState, change.type, change.nodeId),",
+      ),
+      edit(
+        "apply/write/cluster-applier",
+        "export class",
+        'import { applyConfChange } from "../../state/membership/conf-state.js";\nexport class',
+      ),
     ],
   },
   {
@@ -336,39 +214,12 @@ const raftMutations: readonly Mutation[] = [
     edits: [edit("server/requests/waiters", "group.deadlineMs <= nowMs", "false")],
   },
   {
-    name: "no heartbeats",
-    rule: "a leader sends heartbeats (§5.2)",
-    edits: [edit("raft/step", "broadcastHeartbeat(raft);", "")],
-  },
-  {
-    name: "a leader ignores higher terms",
-    rule: "a member that sees a higher term becomes a follower (§5.1)",
-    edits: [
-      edit(
-        "raft/step",
-        "handleHigherTerm(raft, m);",
-        'if (raft.role !== Role.Leader) handleHigherTerm(raft, m); else return "ok";',
-      ),
-    ],
-  },
-  {
-    name: "snapshot acknowledged before its mark is durable",
-    rule: "acknowledged data is durable (§5.3, §7)",
-    edits: [
-      edit(
-        "raft/append",
-        "raft.acknowledge(m.from, index);",
-        "raft.send({ type: MessageType.AppResp, to: m.from, index });",
-      ),
-    ],
-  },
-  {
     name: "snapshot installed before its mark is durable",
     rule: "the backend is never ahead of the WAL",
     edits: [
       edit(
         "server/raft/raft-loop",
-        "this.#installs.push({ until: this.#token, index, term });",
+        "this.#installs.push({ token, index, term });",
         "this.#options.apply.install(index, term);",
       ),
     ],
@@ -390,4 +241,9 @@ const raftMutations: readonly Mutation[] = [
   },
 ];
 
-export const mutations: readonly Mutation[] = [...raftMutations, ...stateMutations, ...fixedBugMutations];
+export const mutations: readonly Mutation[] = [
+  ...raftMutations,
+  ...hostMutations,
+  ...stateMutations,
+  ...fixedBugMutations,
+];

@@ -1,11 +1,11 @@
 /**
- * The simulated network between members. It drops, delays, reorders and duplicates messages, and cuts links one
- * direction at a time.
+ * The simulated network between members. It drops, delays, reorders and duplicates messages, and cuts or
+ * congests links one direction at a time.
  *
  * Like the real transport, it never duplicates a proposal: TCP delivers each byte at most once, and Raft does not
  * deduplicate proposals.
  */
-import { MessageType, type Message } from "../../src/raft/index.js";
+import type { Message, SnapshotMessage } from "../../src/raft/index.js";
 import type { SimulatedMember } from "./member.js";
 import type { SimulatedFile } from "./peers.js";
 import type { World } from "./world.js";
@@ -31,6 +31,14 @@ export interface NetworkConditions {
 
 export const healthyNetwork: NetworkConditions = { lossOneIn: 0, duplicateOneIn: 0, delayMs: 0.5, ordered: true };
 
+/** The room that is left in the connections to a peer that reads too slowly. */
+export interface Congestion {
+  /** Number of appends that fit between two flushes. */
+  readonly appendsMax: number;
+  /** Whether the stream for all other messages is full too. */
+  readonly dropsOthers: boolean;
+}
+
 export class Network {
   readonly #world: World;
   conditions: NetworkConditions = healthyNetwork;
@@ -38,6 +46,8 @@ export class Network {
   readonly #cuts = new Map<string, number>();
   /** The time at which `heal` restored each link that had been cut. */
   readonly #restoredAt = new Map<string, number>();
+  /** The latest congestion of each link. */
+  readonly #congestions = new Map<string, Congestion & { readonly untilMs: number }>();
   /** Arrival time of the last message sent on each link. */
   readonly #arrivals = new Map<string, number>();
   sent = 0;
@@ -54,9 +64,30 @@ export class Network {
     this.#cuts.set(link, Math.max(untilMs, this.#cuts.get(link) ?? 0));
   }
 
+  congest(from: SimulatedMember, to: SimulatedMember, congestion: Congestion, untilMs: number): void {
+    this.#congestions.set(`${from.name}>${to.name}`, { ...congestion, untilMs });
+  }
+
+  /** Returns the current congestion of the link from a member to peer `id`, if any. */
+  congestionOf(from: SimulatedMember, id: bigint): Congestion | null {
+    if (this.#congestions.size === 0) return null;
+    const congestion = this.#congestions.get(`${from.name}>${this.#world.memberOf(id)?.name}`);
+    return congestion !== undefined && congestion.untilMs > this.#world.timeline.now ? congestion : null;
+  }
+
+  /** Tells a member, after the network delay, that a peer is unreachable. */
+  reportUnreachable({ process }: SimulatedMember, peer: SimulatedMember): void {
+    const { netRandom, faultCounts } = this.#world;
+    process?.main.run(netRandom.around(this.conditions.delayMs), () => {
+      faultCounts.note("peer reported as unreachable");
+      process.peers.handler?.unreachable(peer.id);
+    });
+  }
+
   heal(): void {
     for (const link of this.#cuts.keys()) this.#restoredAt.set(link, this.#world.timeline.now);
     this.#cuts.clear();
+    this.#congestions.clear();
     this.conditions = healthyNetwork;
   }
 
@@ -74,7 +105,7 @@ export class Network {
       return;
     }
     this.#scheduleDelivery(from, to, message, link);
-    const repeats = message.type !== MessageType.Prop && netRandom.oneIn(this.conditions.duplicateOneIn);
+    const repeats = message.kind !== "proposal" && netRandom.oneIn(this.conditions.duplicateOneIn);
     if (!repeats) return;
     faultCounts.note("message repeated");
     this.#scheduleDelivery(from, to, message, link);
@@ -135,7 +166,7 @@ export class Network {
    */
   sendSnapshot(
     from: SimulatedMember,
-    message: Message,
+    message: SnapshotMessage,
     file: SimulatedFile,
     ended: (delivered: boolean) => void,
   ): void {
@@ -160,7 +191,9 @@ export class Network {
 
   #lose(from: SimulatedMember, to: SimulatedMember, message: Message): void {
     this.lost++;
-    this.#world.trace?.message(from, to, message, this.#world.timeline.now, false);
+    const { trace, timeline, netRandom, scenario } = this.#world;
+    trace?.message(from, to, message, timeline.now, false);
+    if (netRandom.oneIn(scenario.unreachableOneIn ?? 0)) this.reportUnreachable(from, to);
   }
 
   #scheduleDelivery(from: SimulatedMember, to: SimulatedMember, message: Message, link: string): void {

@@ -5,18 +5,16 @@
  */
 import { fail } from "node:assert/strict";
 import type { Member } from "../../src/state/membership/index.js";
-import {
-  CommitIndexCoalescer,
-  withCommitCanWait,
-  type PeerRpcCallback,
-  type PeerHandler,
-  type PeerNetwork,
-  type PeerRpcRequest,
-  type PeerTopic,
-  type SnapshotBytes,
+import type {
+  PeerRpcCallback,
+  PeerHandler,
+  PeerNetwork,
+  PeerRpcRequest,
+  PeerTopic,
+  SnapshotBytes,
 } from "../../src/peer/index.js";
 import { Wire } from "../../src/peer/wire.test-support.js";
-import { MessageType, type Message } from "../../src/raft/index.js";
+import type { Acknowledgment, Message, SnapshotMessage } from "../../src/raft/index.js";
 import type { MemoryBackend } from "../../src/storage/backend/index.js";
 import type { MemberProcess } from "./process.js";
 
@@ -38,8 +36,10 @@ export class SimulatedFile implements SnapshotBytes {
 export class SimulatedPeers implements PeerNetwork {
   readonly #process: MemberProcess;
   readonly #wire = new Wire();
-  readonly #deferred: { readonly acknowledgment: Message; readonly walToken: number }[] = [];
-  readonly #coalescers = new Map<bigint, CommitIndexCoalescer>();
+  readonly #deferred: { readonly acknowledgment: Acknowledgment; readonly walToken: number }[] = [];
+  /** Messages that wait for the next `flush`. */
+  readonly #queued: Message[] = [];
+  #peerIds: ReadonlySet<bigint> = new Set();
   #durableToken = -1;
   /** Null before the member starts listening and after it stops. */
   handler: PeerHandler | null = null;
@@ -54,68 +54,78 @@ export class SimulatedPeers implements PeerNetwork {
 
   announceFounder(): void {}
 
-  setMembers(): void {}
-
-  send(messages: readonly Message[]): void {
-    const { member } = this.#process;
-    for (const message of messages) {
-      member.world.checker.sent(member, message);
-      // As in `RemotePeer.send`.
-      const coalescer = this.#coalescerOf(message.to);
-      if (message.type === MessageType.App && coalescer.tryHold(message)) continue;
-      if (message.type === MessageType.ReadIndexResp) coalescer.release();
-      this.#transmit(message);
-    }
+  setMembers(peers: readonly Member[]): void {
+    this.#peerIds = new Set(peers.map(({ id }) => id));
   }
 
-  readonly #transmit = (message: Message): void => {
+  /** A message that has not been flushed yet, if there is one. */
+  get unflushed(): Message | undefined {
+    return this.#queued[0];
+  }
+
+  send(message: Message): void {
+    const { member } = this.#process;
+    const { checker, faultCounts } = member.world;
+    checker.sent(member, message);
+    if (this.#fits(message.kind, message.to)) this.#queued.push(message);
+    else faultCounts.note("message dropped for lack of room");
+  }
+
+  flush(): void {
+    if (this.#queued.length > 0) for (const message of this.#queued.splice(0)) this.#transmit(message);
+  }
+
+  hasRoom(id: bigint): boolean {
+    if (!this.#peerIds.has(id)) return false;
+    if (this.#fits("append", id)) return true;
+    this.#process.member.world.faultCounts.note("no room for an append");
+    return false;
+  }
+
+  #fits(kind: Message["kind"], id: bigint): boolean {
+    const { member } = this.#process;
+    const congestion = member.world.network.congestionOf(member, id);
+    if (congestion === null) return true;
+    if (kind !== "append") return !congestion.dropsOthers;
+    return this.#queued.filter((each) => each.kind === "append" && each.to === id).length < congestion.appendsMax;
+  }
+
+  #transmit(message: Message): void {
     const { member } = this.#process;
     member.world.network.send(member, this.#wire.roundTrip(message));
-  };
-
-  /** Passes messages that have arrived together to the member. */
-  receive(messages: readonly Message[]): void {
-    for (const message of messages) this.#coalescers.get(message.from)?.noteReceived(message);
-    this.handler!.receive(messages);
-  }
-
-  #coalescerOf(id: bigint): CommitIndexCoalescer {
-    const { main, member } = this.#process;
-    let coalescer = this.#coalescers.get(id);
-    if (coalescer === undefined) {
-      coalescer = new CommitIndexCoalescer(this.#transmit, (callback) => main.createTimer(callback, member.clock));
-      this.#coalescers.set(id, coalescer);
-    }
-    return coalescer;
   }
 
   /** Nothing to do, because the simulated WAL calls `walSynced`. */
   followWal(): void {}
 
-  acknowledgeWhenDurable(acknowledgment: Message, walToken: number, canCommitWait: boolean): boolean {
+  acknowledgeWhenDurable(acknowledgment: Acknowledgment, walToken: number): boolean {
     // Sometimes act as if the stream were closed.
     if (this.#process.member.world.netRandom.oneIn(8)) return false;
-    this.#deferred.push({
-      acknowledgment: canCommitWait ? withCommitCanWait(acknowledgment) : acknowledgment,
-      walToken,
-    });
+    if (!this.#fits("acknowledgment", acknowledgment.to)) return false;
+    this.#deferred.push({ acknowledgment, walToken });
     this.walSynced(this.#durableToken);
     return true;
   }
 
   /** Sends the acknowledgments that waited for `token` or an earlier one. */
   walSynced(token: number): void {
+    const { member } = this.#process;
     this.#durableToken = token;
-    while (this.#deferred.length > 0 && this.#deferred[0]!.walToken <= token)
-      this.send([this.#deferred.shift()!.acknowledgment]);
+    while (this.#deferred.length > 0 && this.#deferred[0]!.walToken <= token) {
+      const { acknowledgment } = this.#deferred.shift()!;
+      member.world.checker.sent(member, acknowledgment);
+      this.#transmit(acknowledgment);
+    }
   }
 
-  sendSnapshot(message: Message, file: SnapshotBytes, done: (error: Error | null) => void): void {
+  sendSnapshot(message: SnapshotMessage, file: SnapshotBytes, done: (error: Error | null) => void): void {
     const { main, member } = this.#process;
     if (!(file instanceof SimulatedFile)) fail("expected a simulated snapshot file");
     member.world.checker.sent(member, message);
     let isOver = false;
-    member.world.network.sendSnapshot(member, this.#wire.roundTripSnapshot(message), file, (delivered) =>
+    const decoded = this.#wire.roundTripSnapshot(message);
+    if (decoded.kind !== "snapshot") fail(`a snapshot was decoded as ${decoded.kind}`);
+    member.world.network.sendSnapshot(member, decoded, file, (delivered) =>
       main.run(0, () => {
         if (isOver) return;
         isOver = true;

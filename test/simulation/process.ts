@@ -13,8 +13,8 @@ import {
 import { silentLogger, type EntryBatch } from "../../src/platform/base/index.js";
 import { Registry } from "../../src/platform/metrics/index.js";
 import { parseConfState } from "../../src/state/membership/index.js";
-import { crc32c } from "../../src/platform/native/index.js";
-import type { Message, StepResult } from "../../src/raft/index.js";
+import { crc32c, type LoopTimer } from "../../src/platform/native/index.js";
+import type { Message, RaftNode, SnapshotMessage } from "../../src/raft/index.js";
 import {
   ApplyChannel,
   encodeLogMetadata,
@@ -115,7 +115,8 @@ export class MemberProcess {
     this.#stopping = true;
     this.#ticker!.stop();
     this.calls.stop();
-    core.stop();
+    core.raft.sendCommit();
+    core.raft.stop();
     const stopAll = async (): Promise<void> => {
       await applyThread.handle({ type: "stop" });
       await wal.close();
@@ -331,9 +332,9 @@ export class MemberProcess {
     const { world, identity } = member;
     const wal = this.#wal!;
     const removed = (): void => member.onRemoved();
+    const createTimer = (callback: () => void): LoopTimer => this.main.createTimer(callback, member.clock);
     Object.assign(this.#apply!.progress, { appliedIndex: ready.consistentIndex, flushedIndex: ready.consistentIndex });
-    this.#core = new ObservedCore(
-      this,
+    this.#core = new MemberCore(
       {
         config: { ...world.config, name: member.name },
         identity,
@@ -358,6 +359,7 @@ export class MemberProcess {
         limits: world.scenario.limits,
         leaseCheckpointMs: world.scenario.leaseCheckpointMs ?? 0,
         nowMs: this.#nowMs,
+        createTimer,
         startMs: member.clock.wallMs(world.timeline.now),
         fatal: (message) => world.fail("no fatal errors", `${member.name}: ${message}`),
         unblocked: () => this.calls.wake(),
@@ -367,11 +369,12 @@ export class MemberProcess {
       },
       { log, ready, logBytesMax: world.scenario.logBytesMax },
     );
+    this.#checkOutcomes(this.#core.raft.node);
     this.calls.start(this.#core);
     this.#ticker = new Ticker({
       intervalMs: world.config.heartbeatInterval,
       nowMs: this.#nowMs,
-      createTimer: (callback) => this.main.createTimer(callback, member.clock),
+      createTimer,
       tick: () => this.#tick(),
     });
     const heartbeatReceived = (): void => this.#ticker!.heartbeatReceived();
@@ -381,6 +384,16 @@ export class MemberProcess {
     this.#core.start();
     this.calls.wake();
     member.started();
+  }
+
+  /** Reports the outcome of each message that Raft processes to the world. */
+  #checkOutcomes(node: RaftNode): void {
+    const receive = node.receive.bind(node);
+    node.receive = (message) => {
+      const outcome = receive(message);
+      this.member.world.received(this.member, message, outcome);
+      return outcome;
+    };
   }
 
   #leaderChanged(): void {
@@ -403,37 +416,28 @@ export class MemberProcess {
     this.member.world.trace?.leads(this.member, isLeader ? term : 0);
   }
 
-  #openStore(message: Message): OpenSnapshot {
+  #openStore(): OpenSnapshot | Error {
     const { backend, storeCorruption } = this.member;
     // Send the backend's durable state, as `EtcdServer` does.
     const file = backend.crashed();
     // Building a real snapshot file reads every record, which detects corruption.
     if (storeCorruption !== null) backendDigest(file, smallBuckets);
+    if (file.consistentIndex === 0) return new Error("the store is empty");
     const confState = parseConfState(file.get(Bucket.Meta, metaKey.confState)!);
-    const snapshot = { ...message.snapshot!, index: file.consistentIndex, term: file.term, confState };
-    return { message: { ...message, snapshot }, size: 0, bytes: new SimulatedFile(file), drop: () => {} };
+    const snapshot = { index: file.consistentIndex, term: file.term, confState, data: new Uint8Array(0) };
+    return { snapshot, size: 0, bytes: new SimulatedFile(file), drop: () => {} };
   }
 
   /** Opens snapshots to send to peers, and stores those received from them. */
   readonly #snapshots: MemberSnapshots = {
-    open: (message, opened) => {
-      let snapshot: OpenSnapshot;
-      try {
-        snapshot = this.#openStore(message);
-      } catch (error) {
-        // The backend is corrupt. Report it on the main thread, because this may be a microtask whose errors no thread
-        // would catch.
-        return this.main.run(0, () => this.member.processFailed(this, error));
-      }
-      opened(snapshot);
-    },
+    open: (_to, opened) => this.main.run(0, () => opened(this.#openStore())),
     keep: ({ snapshot }, file) => {
       const { member } = this;
       const { behavior, world } = member;
       if (!(file instanceof SimulatedFile)) throw new Error("expected a simulated snapshot file");
       return new Promise((resolve) => {
         this.#flusher.run(10 * behavior.syncMs * (0.5 + world.diskRandom.fraction()), () => {
-          member.snapshots.set(snapshotPath("", snapshot!.index), file.backend);
+          member.snapshots.set(snapshotPath("", snapshot.index), file.backend);
           member.faultPoint("snapshotStored");
           if (!this.#flusher.alive) return;
           file.stored();
@@ -448,7 +452,7 @@ export class MemberProcess {
   };
 
   /** Called when a snapshot message and its file arrive. */
-  receiveSnapshot(message: Message, file: SimulatedFile): void {
+  receiveSnapshot(message: SnapshotMessage, file: SimulatedFile): void {
     this.peers
       .handler!.receiveSnapshot(message, file)
       .catch((error: unknown) => this.member.processFailed(this, error));
@@ -460,29 +464,8 @@ export class MemberProcess {
     if (this.#arrived.push(message) > 1) return;
     this.main.run(0, () => {
       const messages = this.#arrived.splice(0);
-      if (this.#core !== null && !this.#stopping) this.peers.receive(messages);
+      if (this.#core !== null && !this.#stopping) this.peers.handler!.receive(messages);
       if (this.#core !== null) this.#traceRole();
     });
-  }
-
-  /** Called with the result of stepping a message into Raft. */
-  received(message: Message, result: StepResult): void {
-    this.member.world.received(this.member, message, result);
-  }
-}
-
-/** The member's real core, extended to report the result of each message to the simulation. */
-class ObservedCore extends MemberCore {
-  readonly #process: MemberProcess;
-
-  constructor(process: MemberProcess, ...parameters: ConstructorParameters<typeof MemberCore>) {
-    super(...parameters);
-    this.#process = process;
-  }
-
-  override step(message: Message): StepResult {
-    const result = super.step(message);
-    this.#process.received(message, result);
-    return result;
   }
 }

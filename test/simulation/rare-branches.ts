@@ -8,31 +8,81 @@ export const seedsToReachAll = { short: 1000, long: 100 } as const;
 
 const at = (file: string, find: string): CodeLocation => ({ file, find });
 
-/** The text of each location starts inside its branch. */
-export const rareBranches: Readonly<Record<string, CodeLocation>> = {
-  "vote request ignored during a leader's lease": at("raft/step", 'raft.logger.info("ignored vote'),
-  "ignored pre-vote handled after the leader's exit": at("raft/election", "handleVote(raft, message);"),
-  "pre-candidate yields to a lower ID": at("raft/election", "raft.becomeFollower(raft.term, none);"),
-  "campaign blocked by a configuration change": at("raft/election", 'raft.logger.warn("cannot campaign: configuration'),
-  "election lost": at("raft/candidate", "raft.becomeFollower(raft.term, none);"),
-  "stale leader told of a later term": at("raft/step", "raft.sendAfterAppend({ type: MessageType.AppResp"),
-  "leader steps down without a quorum": at("raft/leader", 'raft.logger.warn("stepped down'),
-  "leader steps down at the server's request": at("raft/raw-node", 'raft.logger.info("stepping down'),
-  "campaign after a leadership transfer": at("raft/follower", "hup(raft, CampaignType.Transfer);"),
-  "conflicting entries replaced": at("raft/append", 'raft.logger.info("replacing conflicting'),
-  "snapshot restored": at("raft/append", "log.restore(snapshot);"),
-  "snapshot delivery failed": at("raft/leader", "member.pendingSnapshot = 0;"),
-  "read waits for the term's first commit": at("raft/read-index", "raft.earlyReads.push(m);"),
-  "commit index held back": at("peer/commit-index-coalescer", "this.#held = append;"),
-  "held commit index released": at("peer/commit-index-coalescer", "this.#send(held);"),
-  "acknowledgment lets the commit index wait": at("peer/commit-index-coalescer", "return { ...acknowledgment"),
+/** The text to find starts inside the branch. */
+export interface RareBranch extends CodeLocation {
+  /**
+   * Text in the same file whose count is subtracted. It isolates one operand of a condition: `find` is that operand,
+   * and `minus` is what runs next if the operand has the usual value.
+   */
+  readonly minus?: string;
+}
+
+export const rareBranches: Readonly<Record<string, RareBranch>> = {
+  "vote request ignored during a leader's lease": at("raft/node", 'this.#member.info("ignored a vote request'),
+  "ignored pre-vote handled after the leader's exit": at("raft/node", "this.#considerVote(ignored);"),
+  "pre-candidate yields to a lower ID": at("raft/node", "this.#follow(none);\n    }\n    #sendVote"),
+  "campaign blocked by a configuration change": {
+    ...at("raft/node", "log.hasCommittedChange"),
+    minus: "!log.isSnapshotDurable)\n            return;",
+  },
+  "election lost": at("raft/node", "this.#follow(none);\n        }\n        else if (isPreVote)"),
+  "stale leader told of a later term": at("raft/node", "this.#member.send(acknowledgmentOf("),
+  "stale pre-candidate told of a later term": at("raft/node", "this.#sendVote(message, false);"),
+  "leader steps down without a quorum": at("raft/node", 'this.#member.warn("stepping down because'),
+  "leader steps down at the server's request": at("raft/node", "this.#follow(none);\n    }\n    leaderExited"),
+  "campaign after a leadership transfer": at("raft/node", 'this.#campaign("transfer");'),
+  "leadership transfer timed out": at("raft/leader", 'this.#abandonTransfer("it timed out");'),
+  "proposal refused during a transfer": at("raft/leader", 'return "transferring";'),
+  "proposal refused by a removed leader": at("raft/leader", 'return "noLeader";'),
+  "proposal refused for too many unapplied entries": at("raft/leader", 'return "overloaded";'),
+  "second configuration change refused": at("raft/leader", 'return "changePending";'),
+  "read waits for the term's first commit": at("raft/leader", "return;\n        const streams = this.#streams;"),
+  "conflicting entries replaced": at("raft/follower", "durability.truncateFrom(firstNew);"),
+  "snapshot restored": at("raft/follower", "member.durability.replaceWithSnapshot(snapshot);"),
+  "snapshot of committed entries ignored": at("raft/follower", 'member.info("ignored a snapshot of committed'),
+  "last entry in memory reported": at("raft/follower", 'this.#hasGap = false;\n        return "ok";'),
+  "stream restarted by a report of the last entry in memory": at(
+    "raft/follower-stream",
+    'this.#restart("pipelining", receivedIndex);',
+  ),
+  "window freed by a report of the last entry in memory": at(
+    "raft/follower-stream",
+    "this.#freeWindow(receivedIndex);",
+  ),
+  "gap report restarts a stream": {
+    ...at("raft/follower-stream", "hasGap)\n"),
+    minus: "this.#freeWindow(receivedIndex);",
+  },
+  "assumed position of a stream rejected": at("raft/follower-stream", "const indexMax ="),
+  "probe acknowledged": at("raft/follower-stream", 'this.#mode = "pipelining";'),
+  "unreachable follower probed": at("raft/follower-stream", 'this.#restart("probing", this.#nextIndex - 1);'),
+  "check for a lost append": at("raft/follower-stream", 'this.#due = "check";'),
+  "check for a lost probe": at("raft/follower-stream", 'this.#due ??= "check";'),
+  "probe or check waits for room": {
+    ...at("raft/follower-stream", "this.#canAppend()) {\n            if (this.#due"),
+    minus: 'if (this.#due === "probe"',
+  },
+  "snapshot started by a rejection": at("raft/follower-stream", "this.#startSnapshot();\n        else\n"),
+  "snapshot started by a check": at("raft/follower-stream", "this.#startSnapshot();\n        }"),
+  "snapshot transfer overtaken by an acknowledgment": at("raft/follower-stream", 'this.#restart("pipelining", index);'),
+  "snapshot delivery failed": at("raft/follower-stream", "?? this.#nextIndex - 1);"),
+  "held message replaced": at("raft/durability", "held.message = message;"),
+  "write in flight no longer counts for its entries": at("raft/durability", "this.#writes.at(i).lastIndex = index;"),
+  "configuration change waits for a slow WAL": at("raft/raft-log", "return this.#changes[i] - 1;"),
+  "entries wait for a snapshot's slow write": at("raft/raft-log", "return this.#durableIndex;\n        for"),
+  "outcome of a change covered by a snapshot": at(
+    "raft/raft-log",
+    "return false;\n        if (index !== this.#changes[0])",
+  ),
+  "commit index held back": at("server/raft/raft-loop", "this.#commitTimer.start(commitDelayMs);"),
+  "held commit index released": at("server/raft/raft-loop", "this.sendCommit());"),
+  "acknowledgment lets the commit index wait": at("server/raft/raft-loop", "return { ...acknowledgment"),
   "tick caused by a heartbeat": at("server/member/ticker", "this.#tick(now);"),
   "ticks skipped after a pause": at("server/member/ticker", "nowMs : this.#dueMs"),
   "leader's exit reported": at("server/member/member-core", "this.raft.node.leaderExited("),
   "entries applied ahead of the WAL": at("server/raft/raft-loop", "this.#commitLimit = limit;"),
-  "probe of the predecessor skipped": at("raft/progress", "this.#assumedMatch = this.next - 1;"),
   "sick leader hands over": at("server/withdrawal/withdrawal", 'logger.warn("transferring leadership'),
-  "quiet WAL polled": at("server/raft/raft-loop", "this.#options.wal.poll();"),
+  "quiet WAL polled": at("server/raft/wal-writes", "this.#wal.poll();"),
   "apply thread's mailbox full": at("server/requests/apply-channel", "this.#held.push("),
   "progress found while polling for lease events": at("server/requests/apply-channel", "queueMicrotask("),
   "backend commit postponed": at("storage/backend/commit-timer", "this.#options.onPostponed"),
@@ -55,5 +105,5 @@ export const rareBranches: Readonly<Record<string, CodeLocation>> = {
 };
 
 export function unreachedBranches(counts: Readonly<Record<string, number>>): string[] {
-  return Object.keys(rareBranches).filter((name) => (counts[name] ?? 0) === 0);
+  return Object.keys(rareBranches).filter((name) => (counts[name] ?? 0) <= 0);
 }

@@ -2,7 +2,7 @@
  * Renders a run's trace as an SVG: one lane per member, time from left to right, messages as lines, and markers for
  * crashes, faults, leaders and client calls. Idle periods are compressed.
  */
-import { MessageType } from "../../src/raft/index.js";
+import type { Message } from "../../src/raft/index.js";
 import type { Scenario } from "./scenario.js";
 import type { Note, Trace, TracedCall, TracedMessage } from "./trace.js";
 
@@ -17,26 +17,24 @@ const pixelsPerMs = 3;
 /** Maximum number of messages shown, so that a viewer can still open the SVG. The most recent ones are kept. */
 const messagesMax = 4000;
 
-const typeNames: ReadonlyMap<number, string> = new Map(Object.entries(MessageType).map(([name, type]) => [type, name]));
-
-const colors: Readonly<Record<string, string>> = {
-  App: "#1f6feb",
-  AppResp: "#79b8ff",
-  Vote: "#d29922",
-  VoteResp: "#e3b341",
-  PreVote: "#b98900",
-  PreVoteResp: "#e3c871",
-  Heartbeat: "#c8ccd1",
-  HeartbeatResp: "#dfe2e5",
-  Snap: "#8250df",
-  ReadIndex: "#1a7f37",
-  ReadIndexResp: "#57ab5a",
-  Prop: "#0a7ea4",
-  TimeoutNow: "#bf3989",
+const colors: Readonly<Record<Message["kind"], string>> = {
+  append: "#1f6feb",
+  acknowledgment: "#79b8ff",
+  rejection: "#cf222e",
+  voteRequest: "#d29922",
+  voteResponse: "#e3b341",
+  heartbeat: "#c8ccd1",
+  heartbeatResponse: "#dfe2e5",
+  snapshot: "#8250df",
+  readRequest: "#1a7f37",
+  readResponse: "#57ab5a",
+  proposal: "#0a7ea4",
+  timeoutNow: "#bf3989",
+  transferRequest: "#e85aad",
 };
 
 /** Width of the color legend, in pixels. */
-const legendWidth = 1150;
+const legendWidth = 1350;
 
 const escaped = (text: string): string =>
   text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;").replaceAll('"', "&quot;");
@@ -181,15 +179,15 @@ class SvgRenderer {
     this.#parts.push(`<text x="${x}" y="${y - 6}" fill="#1a7f37">term ${term}</text>`);
   }
 
-  #message({ from, to, type, term, index, entries, reject, sentMs, arrivedMs, arrived }: TracedMessage): void {
-    const name = typeNames.get(type) ?? String(type);
+  #message({ from, to, message, sentMs, arrivedMs, arrived }: TracedMessage): void {
+    const color = colors[message.kind];
     const [x1, y1, x2, y2] = [this.#axis.at(sentMs), this.#y(from), this.#axis.at(arrivedMs), this.#y(to)];
-    const what = `${name} term ${term} index ${index}${entries > 0 ? ` +${entries}` : ""}${reject ? " reject" : ""} at ${sentMs.toFixed(1)} ms`;
+    const what = `${describeMessage(message)} at ${sentMs.toFixed(1)} ms`;
     const style = arrived ? "" : ' stroke-dasharray="3 3"';
     this.#parts.push(
-      `<line x1="${x1}" y1="${y1}" x2="${x2}" y2="${y2}" stroke="${colors[name] ?? "#000"}"${style}><title>${what}${arrived ? "" : ", lost"}</title></line>`,
+      `<line x1="${x1}" y1="${y1}" x2="${x2}" y2="${y2}" stroke="${color}"${style}><title>${what}${arrived ? "" : ", lost"}</title></line>`,
     );
-    if (arrived) this.#parts.push(`<circle cx="${x2}" cy="${y2}" r="1.5" fill="${colors[name] ?? "#000"}"/>`);
+    if (arrived) this.#parts.push(`<circle cx="${x2}" cy="${y2}" r="1.5" fill="${color}"/>`);
   }
 
   #call({ member, text, beginMs, endMs, outcome }: TracedCall): void {
@@ -228,6 +226,17 @@ class SvgRenderer {
       );
     }
   }
+}
+
+/** Returns a message's kind, its numbers, the flags that are set, and the number of its entries. */
+function describeMessage(message: Message): string {
+  const fields = Object.entries(message).flatMap(([name, value]) => {
+    if (typeof value === "number") return `${name} ${value}`;
+    return value === true ? name : [];
+  });
+  if ("entries" in message) fields.push(`+${message.entries.reduce((sum, { count }) => sum + count, 0)}`);
+  if ("snapshot" in message) fields.push(`index ${message.snapshot.index}`);
+  return [message.kind, ...fields].join(" ");
 }
 
 function shortFault(text: string): string {

@@ -4,9 +4,9 @@
  * sectors survive a crash) derives from `seed`.
  */
 import type { ApplyLimits } from "../../src/apply/index.js";
-import type { RaftLimits } from "../../src/server/index.js";
+import type { MemberLimits } from "../../src/server/index.js";
 import type { FaultPoint } from "./simulated-wal.js";
-import type { NetworkConditions } from "./network.js";
+import type { Congestion, NetworkConditions } from "./network.js";
 
 /** Special member number that refers to whichever member is leader when the fault starts. */
 export const leader = -1;
@@ -39,6 +39,21 @@ export type Fault =
       readonly atMs: number;
       readonly forMs: number;
       readonly links: readonly (readonly [number, number])[];
+    }
+  /** Leaves little or no room in the member's connections to `peers`. */
+  | ({
+      readonly kind: "congestion";
+      readonly atMs: number;
+      readonly member: number;
+      readonly peers: readonly number[];
+      readonly forMs: number;
+    } & Congestion)
+  /** Tells the member that `peers` are unreachable, although no message was lost. */
+  | {
+      readonly kind: "falseUnreachable";
+      readonly atMs: number;
+      readonly member: number;
+      readonly peers: readonly number[];
     }
   | { readonly kind: "weather"; readonly atMs: number; readonly forMs: number; readonly weather: NetworkConditions }
   /** Sets the latency of WAL syncs and backend flushes. */
@@ -213,7 +228,7 @@ export interface Scenario {
   readonly catchupEntries: number;
   /** Size in bytes at which the Raft log is compacted. Default: the server's own limit. */
   readonly logBytesMax?: number | undefined;
-  readonly limits: RaftLimits;
+  readonly limits: MemberLimits;
   readonly applyLimits?: ApplyLimits;
   /** Capacity of the apply thread's mailbox. Default: unlimited. */
   readonly mailboxBytes?: number;
@@ -226,6 +241,8 @@ export interface Scenario {
    * Maximum random delay before each member detects a peer's exit. If absent, all members detect it at the same time.
    */
   readonly noticeMs?: number;
+  /** One lost message in this many makes its sender's network report the peer as unreachable. Default: none. */
+  readonly unreachableOneIn?: number;
   readonly faults: readonly Fault[];
   readonly operations: readonly Operation[];
   readonly leases?: readonly LeaseSpec[];

@@ -108,12 +108,15 @@ class Shrinker {
     await this.#without("strict");
     await this.#without("leaseCheckpointMs");
     await this.#without("noticeMs");
+    await this.#without("unreachableOneIn");
     for (let members = 1; members < best.members; members++) if (await this.#try({ ...this.#best, members })) break;
     await this.#try({ ...this.#best, operations: this.#best.operations.map((each) => ({ ...each, client: 0 })) });
     for (const change of simplestFields) await this.#simplifyFields(change);
   }
 
-  async #without(name: "autoCompaction" | "strict" | "leaseCheckpointMs" | "noticeMs"): Promise<void> {
+  async #without(
+    name: "autoCompaction" | "strict" | "leaseCheckpointMs" | "noticeMs" | "unreachableOneIn",
+  ): Promise<void> {
     const { [name]: _left, ...rest } = this.#best;
     if (this.#best[name] !== undefined) await this.#try(rest);
   }

@@ -27,11 +27,7 @@ export interface Note {
 export interface TracedMessage {
   readonly from: string;
   readonly to: string;
-  readonly type: number;
-  readonly term: number;
-  readonly index: number;
-  readonly entries: number;
-  readonly reject: boolean;
+  readonly message: Message;
   readonly sentMs: number;
   readonly arrivedMs: number;
   readonly arrived: boolean;
@@ -69,18 +65,7 @@ export class Trace {
     this.calls.push({ ...call, endMs: this.now() });
   }
 
-  message(from: SimulatedMember, to: SimulatedMember, m: Message, sentMs: number, arrived: boolean): void {
-    this.messages.push({
-      from: from.name,
-      to: to.name,
-      type: m.type,
-      term: m.term,
-      index: m.index,
-      entries: m.entries.reduce((sum, { count }) => sum + count, 0),
-      reject: m.reject,
-      sentMs,
-      arrivedMs: this.now(),
-      arrived,
-    });
+  message(from: SimulatedMember, to: SimulatedMember, message: Message, sentMs: number, arrived: boolean): void {
+    this.messages.push({ from: from.name, to: to.name, message, sentMs, arrivedMs: this.now(), arrived });
   }
 }

@@ -3,9 +3,10 @@
  * faults are injected. They then heal, and all outstanding requests must complete (liveness). At the end, all members
  * must have equal state and the clients' history must be linearizable.
  */
+import { EntryType } from "../../src/platform/base/index.js";
 import { makeConfig, type Config, type OptionName } from "../../src/platform/config/index.js";
 import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership/index.js";
-import type { Message, StepResult } from "../../src/raft/index.js";
+import type { Message, Outcome as RaftOutcome } from "../../src/raft/index.js";
 import { lmdbBackendDefaults, smallBuckets } from "../../src/storage/backend/index.js";
 import { checkAllKeys } from "./all-keys.js";
 import { Random } from "./random.js";
@@ -26,15 +27,6 @@ import { scheduleTenantCalls } from "./tenant-calls.js";
 import { Timeline } from "./timeline.js";
 import type { Trace } from "./trace.js";
 import { WatchClients } from "./watch-clients.js";
-
-/** The results that Raft may return for a message from a correct peer. */
-const allowedStepResults: ReadonlySet<StepResult> = new Set([
-  "ok",
-  "unknownPeer",
-  "noLeader",
-  "notMember",
-  "leaderTransfer",
-]);
 
 /** Time after healing within which all requests must complete. etcd's own request timeout is 7 s. */
 const finishMs = 30_000;
@@ -158,10 +150,18 @@ export class World {
     }
   }
 
-  /** Checks the result with which a member's Raft processed a message. */
-  received(member: SimulatedMember, message: Message, result: StepResult): void {
-    if (!allowedStepResults.has(result))
-      this.fail("valid messages are accepted", `${member.name}: ${result} for type ${message.type}`);
+  /** Checks the outcome with which a member's Raft processed a message. */
+  received(member: SimulatedMember, message: Message, outcome: RaftOutcome): void {
+    if (!isAllowed(outcome, message, this.scenario))
+      this.fail("valid messages are accepted", `${member.name}: ${outcome} for ${message.kind}`);
+  }
+
+  /** Checks that the last event has left no message in a queue, where it would wait for an unrelated event. */
+  #checkFlushed(): void {
+    for (const { name, process } of this.members) {
+      const message = process?.peers.unflushed;
+      if (message !== undefined) this.fail("messages are flushed", `${name} has not flushed ${message.kind}`);
+    }
   }
 
   /** Runs the scenario to completion. Nothing else may run in this process at the same time. */
@@ -229,6 +229,7 @@ export class World {
       timeline.step();
       await settled();
       if (this.#failure !== null) throw this.#failure;
+      this.#checkFlushed();
       if (done()) return true;
     }
     timeline.skipTo(time);
@@ -288,7 +289,7 @@ export class World {
   }
 
   /**
-   * Returns the largest number of committed entries that any member has yet to apply. If `maxApplyingSize` admits only
+   * Returns the largest number of committed entries that any member has yet to apply. If `applyingBytesMax` admits only
    * one entry at a time, each must wait for the apply thread's progress report on the previous one, which comes with
    * each flush.
    */
@@ -382,6 +383,15 @@ export class World {
     const show = (calls: readonly Call<KvCall>[]): string => calls.slice(-5).map(describeCall).join("; ");
     this.fail("linearizability", `after ${show(verdict.order)} none of ${show(verdict.stuck)} can be next`);
   }
+}
+
+/** Returns whether Raft may have this outcome for a message from a correct peer. */
+function isAllowed(outcome: RaftOutcome, message: Message, { limits }: Scenario): boolean {
+  if (outcome === "ok") return true;
+  if (message.kind !== "proposal") return false;
+  if (outcome === "changePending") return message.entries.some(({ types }) => types.includes(EntryType.ConfChange));
+  if (outcome === "overloaded") return limits.unappliedBytesMax !== undefined;
+  return outcome === "noLeader" || outcome === "transferring";
 }
 
 /** Resolves once no microtasks are pending, so that promise callbacks run as part of the event that triggered them. */

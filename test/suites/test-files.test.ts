@@ -165,7 +165,7 @@ test("this repository's tests get the build that they need", async () => {
   const { buildLevelOf } = (await import(script)) as { buildLevelOf: (files: readonly string[]) => string };
   const files = testFiles(".");
   for (const [name, level] of [
-    ["raft/log", "modules"],
+    ["raft/raft-log", "modules"],
     ["mailbox", "addon"],
     ["apply-worker", "addon"],
     ["test/tidy", "commands"],

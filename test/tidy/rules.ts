@@ -87,7 +87,7 @@ export function pureFindings(tree: Tree): string[] {
   return findInFiles(
     tree,
     (path) => path.startsWith("src/raft/") && isSource(path) && !isTest(path),
-    (_, text) => (/(?<![#.\w])(?:async|await|Promise)\b(?!Storage)/.test(codeOnly(text)) ? ["async in raft/"] : []),
+    (_, text) => (/(?<![#.\w])(?:async|await|Promise)\b/.test(codeOnly(text)) ? ["async in raft/"] : []),
   );
 }
 

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 
 /** A source file and a 1-based line number. */
 export interface SourceLocation {
-  /** Path relative to the package root, such as "src/raft/log.ts". */
+  /** Path relative to the package root, such as "src/raft/node.ts". */
   readonly file: string;
   readonly line: number;
 }

@@ -34,7 +34,7 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
       return new Promise((resolve) => (exitJob = resolve));
     },
   };
-  const raft = { isLeader: false, leader: 6n, term: 3, commitIndex: 0, node: { termOf: () => 3 } };
+  const raft = { isLeader: false, leader: 6n, term: 3, commitIndex: 0, node: { log: { termAt: () => 3 } } };
   const backups = new Backups(
     {
       config: { backupTo: "/nowhere", backupInterval: 3_600_000, backupRetention: 7_200_000 },

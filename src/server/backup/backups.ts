@@ -133,7 +133,7 @@ export class Backups {
   /** Whether this member is the leader and has applied everything from earlier terms. */
   get #isCaughtUpLeader(): boolean {
     const raft = this.#raft!;
-    return raft.isLeader && raft.node.termOf(this.#options.progress.appliedIndex) === raft.term;
+    return raft.isLeader && raft.node.log.termAt(this.#options.progress.appliedIndex) === raft.term;
   }
 
   #tick(): void {

@@ -1,7 +1,7 @@
 /** Tests which of etcd's timeout errors a late proposal gets, and how configuration changes are queued. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../platform/base/index.js";
+import { silentLogger, type EntryBatch } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { NoNetwork } from "../../peer/index.js";
@@ -19,8 +19,8 @@ class Harness {
   readonly proposed: Uint8Array[] = [];
   readonly node = {
     hasPendingConfChange: false,
-    proposeConfChange: (_type: number, data: Uint8Array) => {
-      this.proposed.push(data);
+    propose: ({ bytes }: EntryBatch) => {
+      this.proposed.push(bytes);
       this.node.hasPendingConfChange = true;
       return "ok";
     },

@@ -110,7 +110,7 @@ export class Cluster implements TimeoutErrorSource {
     if (this.#options.raft.leader !== none) this.#confChanges.submitQueued();
   }
 
-  /** `stalledMs` is the result of `RaftLoop.stalledMs`. */
+  /** `stalledMs` is the result of `WalWrites.stalledMs`. */
   tick(stalledMs: number): void {
     this.leaderCalls.tick();
     this.barriers.tick();

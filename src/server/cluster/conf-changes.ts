@@ -1,14 +1,14 @@
 /**
  * Tracks configuration changes from proposal to outcome, and matches each outcome to its caller by the change's ID. The
- * server sets no timeout of its own, and a caller that cancels only stops waiting (etcd's configure).
+ * server sets no timeout of its own, and a caller that cancels only stops waiting.
  *
  * Thread: main.
  */
-import { EntryType, type Logger } from "../../platform/base/index.js";
+import { EntryBatch, EntryType, type Logger } from "../../platform/base/index.js";
 import { ErrProposalDropped, errorOf, type EtcdError, type GrpcCode } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import { type ConfChangeType, encodeRaftConfChange } from "../../proto/index.js";
-import { none, type RawNode } from "../../raft/index.js";
+import { none, type RaftNode } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
@@ -42,7 +42,7 @@ interface ConfChangesOptions {
   readonly ids: RequestIdGenerator;
   readonly localId: bigint;
   readonly raft: Pick<RaftLoop, "leader"> & {
-    readonly node: Pick<RawNode, "proposeConfChange" | "hasPendingConfChange">;
+    readonly node: Pick<RaftNode, "propose" | "hasPendingConfChange">;
   };
   readonly requests: Pick<Requests, "flush">;
   readonly logger: Logger;
@@ -93,8 +93,7 @@ export class ConfChanges {
   submitQueued(): void {
     const { raft, requests } = this.#options;
     for (const [id, { data, validate }] of this.#queued) {
-      // While a change is pending, Raft would silently replace another one with an empty entry, and its caller would
-      // never get an outcome.
+      // The leader would refuse another change, and a follower would not learn of that.
       if (raft.node.hasPendingConfChange) return;
       this.#queued.delete(id);
       const error = validate() ?? this.#submit(data);
@@ -107,7 +106,9 @@ export class ConfChanges {
   }
 
   #submit(data: Uint8Array): EtcdError | null {
-    const outcome = this.#options.raft.node.proposeConfChange(EntryType.ConfChange, data);
+    const outcome = this.#options.raft.node.propose(
+      EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data }),
+    );
     return outcome === "ok" ? null : new ErrProposalDropped();
   }
 

@@ -3,17 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
-import type { Status } from "../../raft/index.js";
+import type { MemberProgress } from "../../raft/index.js";
 import { ClusterView } from "./cluster-view.js";
 import { LeaderTransfer } from "./leader-transfer.js";
-
-/** The leader's view of one member's progress. */
-interface Follower {
-  readonly id: bigint;
-  readonly match: number;
-  readonly isLearner: boolean;
-  readonly recentActive: boolean;
-}
 
 class Harness {
   now = 0;
@@ -21,7 +13,7 @@ class Harness {
   steppedDown = 0;
   readonly transfers: bigint[] = [];
   readonly active = new Map<bigint, number>();
-  followers: Follower[] = [];
+  followers: MemberProgress[] = [];
   readonly log = { commitIndex: 10, lastIndex: 10 };
   readonly subject: LeaderTransfer;
 
@@ -33,13 +25,15 @@ class Harness {
     this.followers = members.map(({ id, isLearner }) => ({
       id,
       match: id === 1n ? 9 : 10,
+      next: 11,
+      mode: "pipelining",
       isLearner,
-      recentActive: true,
+      isActive: true,
     }));
     const downgrade = { enabled: false, targetVersion: "" };
     const node = {
-      status: () => ({ progress: this.followers }) as unknown as Status,
-      transferLeader: (to: bigint) => void this.transfers.push(to),
+      progress: () => this.followers,
+      transferLeadership: (to: bigint) => void this.transfers.push(to),
       stepDown: () => void this.steppedDown++,
     };
     this.subject = new LeaderTransfer({
@@ -79,7 +73,7 @@ test("on a stalled disk, tries the voter with the longest log, then the next, th
 
 test("a stalled leader stays if the other voters cannot form a quorum", () => {
   const harness = new Harness(3);
-  harness.followers[1] = { ...harness.followers[1]!, recentActive: false };
+  harness.followers[1] = { ...harness.followers[1]!, isActive: false };
   harness.stall(10_000);
   assert.deepEqual([harness.transfers.length, harness.steppedDown], [0, 0]);
   const alone = new Harness(1);

@@ -21,7 +21,7 @@ import {
 } from "../../proto/errors/index.js";
 import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
-import type { RawNode, Status } from "../../raft/index.js";
+import type { MemberProgress, RaftNode } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
@@ -43,7 +43,7 @@ interface LeaderTransferOptions {
   readonly nowMs: () => number;
   readonly logger: Logger;
   readonly raft: Pick<RaftLoop, "leader" | "commitIndex" | "lastIndex"> & {
-    readonly node: Pick<RawNode, "status" | "transferLeader" | "stepDown">;
+    readonly node: Pick<RaftNode, "progress" | "transferLeadership" | "stepDown">;
   };
   readonly requests: Pick<Requests, "flush">;
 }
@@ -142,7 +142,7 @@ export class LeaderTransfer {
 
   /** Starts the transfer in Raft, which aborts it by itself after an election timeout. */
   #transfer(to: bigint): void {
-    this.#options.raft.node.transferLeader(to);
+    this.#options.raft.node.transferLeadership(to);
     this.#options.requests.flush();
   }
 
@@ -152,7 +152,7 @@ export class LeaderTransfer {
     for (const move of this.#pendingTransfers) if (move.target === lead) this.#finish(move);
   }
 
-  /** `stalledMs` is the result of `RaftLoop.stalledMs`. */
+  /** `stalledMs` is the result of `WalWrites.stalledMs`. */
   tick(stalledMs: number): void {
     const now = this.#options.nowMs();
     const { commitIndex, lastIndex } = this.#options.raft;
@@ -189,17 +189,14 @@ export class LeaderTransfer {
 
   #transferAfterStall(now: number, stalledMs: number): void {
     const { electionMs, raft, localId, logger, requests } = this.#options;
-    const voters = raft.node.status().progress.filter(({ isLearner }) => !isLearner);
+    const voters = raft.node.progress().filter(({ isLearner }) => !isLearner);
     const ownMatch = voters.find(({ id }) => id === localId)?.match ?? 0;
-    const active = voters.filter(({ match, recentActive }) => recentActive && match > ownMatch);
+    const active = voters.filter(({ match, isActive }) => isActive && match > ownMatch);
     if (!this.#isCommitting || active.length < quorumOf(voters.length)) return;
     const logFields = { "local-member-id": memberIdText(localId), stalled: `${Math.round(stalledMs)}ms` };
     const successor = active
       .filter(({ id }) => !this.#attemptedTargets.has(id))
-      .reduce<Status["progress"][number] | null>(
-        (best, each) => (best === null || each.match > best.match ? each : best),
-        null,
-      );
+      .reduce<MemberProgress | null>((best, each) => (best === null || each.match > best.match ? each : best), null);
     if (successor === null) {
       logger.warn("WAL fsync stalled and no peer took over leadership; stepping down", logFields);
       this.#attemptedTargets.clear();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
-import type { Status } from "../../raft/index.js";
+import type { MemberProgress } from "../../raft/index.js";
 import type { Barriers } from "../requests/barriers.js";
 import { FakePeers } from "./fake-peers.test-support.js";
 import { ClusterView } from "./cluster-view.js";
@@ -42,8 +42,10 @@ class Harness {
     const state = { members: this.#members, removedMembers: [], clusterVersion: "3.7.0", downgrade };
     const view = new ClusterView(1n, state);
     const nowMs = (): number => this.now;
-    const progress = [...this.matches].map(([id, match]) => ({ id, match }));
-    const node = { status: () => ({ progress }) as unknown as Status };
+    const progress = [...this.matches].map(([id, match]): MemberProgress => {
+      return { id, match, next: match + 1, mode: "pipelining", isLearner: false, isActive: true };
+    });
+    const node = { progress: () => progress };
     const raft = Object.defineProperty({ isLeader: true, leader: 2n, node }, "isLeader", { get: () => this.isLeader });
     return new Reconfiguration({
       localId: 1n,

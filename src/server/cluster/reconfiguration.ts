@@ -24,7 +24,7 @@ import {
   type Member,
 } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
-import type { RawNode } from "../../raft/index.js";
+import type { RaftNode } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { ClusterView } from "./cluster-view.js";
@@ -52,7 +52,7 @@ interface ReconfigurationOptions {
   readonly wallMs: () => number;
   readonly logger: Logger;
   readonly confChanges: Pick<ConfChanges, "propose">;
-  readonly raft: Pick<RaftLoop, "isLeader"> & { readonly node: Pick<RawNode, "status"> };
+  readonly raft: Pick<RaftLoop, "isLeader"> & { readonly node: Pick<RaftNode, "progress"> };
 }
 
 const rejected = (error: EtcdError): ConfChangeOutcome => ({ members: null, error });
@@ -203,7 +203,7 @@ export class Reconfiguration {
 
   #validatePromote(id: bigint): EtcdError | null {
     const { localId, raft, strict, view } = this.#options;
-    const matches = new Map(raft.node.status().progress.map((member) => [member.id, member.match]));
+    const matches = new Map(raft.node.progress().map((member) => [member.id, member.match]));
     const match = matches.get(id);
     if (match === undefined) return new ErrMemberNotFound();
     if (match < learnerReadyFraction * (matches.get(localId) ?? 0)) return new ErrLearnerNotReady();

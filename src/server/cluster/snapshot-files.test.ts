@@ -11,7 +11,7 @@ import { formatConfState, formatMember } from "../../state/membership/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { encodeLease } from "../../proto/index.js";
 import type { SnapshotBytes } from "../../peer/index.js";
-import { MessageType, type Message } from "../../raft/index.js";
+import type { SnapshotMessage } from "../../raft/index.js";
 import {
   encodeUint64,
   isEnvironmentFile,
@@ -82,10 +82,10 @@ function contentsOf(backend: Backend): unknown {
 const kinds = ["bbolt", "lmdb"] as const;
 
 /** Creates a source store, a target store, and the `SnapshotFiles` that transfers between them. */
-async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbolt") {
+async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbolt", sourceEntries = entries) {
   const dir = createTemporaryDir();
   const source = open(join(dir, "source"));
-  fill(source, 1, entries, 700);
+  fill(source, 1, sourceEntries, 700);
   const target = open(join(dir, "target"));
   fill(target, 1, 10, 50);
   await target.flush();
@@ -112,36 +112,14 @@ async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbo
     logger: silentLogger,
     space: async () => ({ ...volume }),
   });
-  /** Opens a snapshot of the source for a Raft message whose index is a few entries before the store's last one. */
-  const openSnapshot = async (): Promise<OpenSnapshot> => {
-    const result = await new Promise<OpenSnapshot | Error>((resolve) => files.open(snapMessage(entries - 5), resolve));
+  /** Opens a snapshot of the source, with the message that would carry it. */
+  const openSnapshot = async (): Promise<OpenSnapshot & { readonly message: SnapshotMessage }> => {
+    const result = await new Promise<OpenSnapshot | Error>((resolve) => files.open(2n, resolve));
     if (result instanceof Error) throw result;
-    return result;
+    return { ...result, message: { kind: "snapshot", from: 1n, to: 2n, term: 3, snapshot: result.snapshot } };
   };
   return { source, target, snapDir, files, openSnapshot, volume };
 }
-
-function snapMessage(index: number): Message {
-  const snapshot = { index, term: 3, confState, data: new Uint8Array(0) };
-  return { ...emptyMessage, snapshot };
-}
-
-const emptyMessage: Message = {
-  type: MessageType.Snap,
-  to: 2n,
-  from: 1n,
-  term: 3,
-  logTerm: 0,
-  index: 0,
-  entries: [],
-  commit: 0,
-  vote: 0n,
-  snapshot: null,
-  reject: false,
-  rejectHint: 0,
-  context: new Uint8Array(0),
-  responses: [],
-};
 
 for (const kind of kinds)
   test(`the receiver's store matches the sender's at the time of the snapshot (${kind})`, async (t) => {
@@ -156,9 +134,9 @@ for (const kind of kinds)
       await source.flush();
     }
     await files.keep(message, bytes);
-    const { index, term, confState: sent } = message.snapshot!;
-    assert.deepEqual([index, term, sent], [entries, 3, confState], "the file is newer than Raft's message");
-    const { Root } = JSON.parse(Buffer.from(message.snapshot!.data).toString()) as {
+    const { index, term, confState: sent } = message.snapshot;
+    assert.deepEqual([index, term, sent], [entries, 3, confState]);
+    const { Root } = JSON.parse(Buffer.from(message.snapshot.data).toString()) as {
       Root: {
         Children: Record<string, { Children: Record<string, { Children: Record<string, unknown>; Value: string }> }>;
       };
@@ -202,7 +180,7 @@ for (const kind of kinds)
       await assert.rejects(files.keep(message, corruptBytes()), SnapshotFileError, name);
     }
     const { message, bytes } = await openSnapshot();
-    const other = files.keep({ ...message, snapshot: { ...message.snapshot!, term: 4 } }, bytes);
+    const other = files.keep({ ...message, snapshot: { ...message.snapshot, term: 4 } }, bytes);
     await assert.rejects(other, /entry 3000 of term 3, not at entry 3000 of term 4/);
     assert.deepEqual(readdirSync(snapDir), []);
   });
@@ -294,7 +272,7 @@ test("removes a snapshot that Raft does not need, and obsolete ones", async (t) 
   const { files, openSnapshot, snapDir } = await createHarness(t);
   const { message, bytes } = await openSnapshot();
   await files.keep(message, bytes);
-  await files.drop(message.snapshot!.index);
+  await files.drop(message.snapshot.index);
   assert.deepEqual(readdirSync(snapDir), []);
   for (const index of [5, 6, 7]) writeFileSync(snapshotPath(snapDir, index), "x");
   writeFileSync(`${snapshotPath(snapDir, 9)}.tmp-1`, "x");
@@ -309,7 +287,7 @@ for (const kind of kinds)
     const { target, snapDir, files, openSnapshot } = await createHarness(t, kind);
     const { message, bytes } = await openSnapshot();
     await files.keep(message, bytes);
-    const path = snapshotPath(snapDir, message.snapshot!.index);
+    const path = snapshotPath(snapDir, message.snapshot.index);
     const corrupted = readFileSync(path);
     corrupted.fill(0xee, 40_960, 1 << 20);
     writeFileSync(path, corrupted);
@@ -318,4 +296,10 @@ for (const kind of kinds)
     assert.deepEqual(contentsOf(target), before);
     await assert.rejects(target.beginInstall(snapshotPath(snapDir, 1)), /ENOENT/);
     assert.equal(existsSync(`${snapDir}/../target.rebuild`), false);
+  });
+
+for (const kind of kinds)
+  test(`reports an error for the empty store of a leader that still installs its first snapshot (${kind})`, async (t) => {
+    const { openSnapshot } = await createHarness(t, kind, 0);
+    await assert.rejects(openSnapshot(), /the store is empty/);
   });

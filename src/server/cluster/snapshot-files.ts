@@ -24,7 +24,7 @@ import { formatV2Store, memberIdText, parseConfState, parseMember } from "../../
 import type { Histogram, Registry } from "../../platform/metrics/index.js";
 import { removeLargeFile } from "../../platform/native/index.js";
 import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
-import type { Message } from "../../raft/index.js";
+import type { SnapshotMessage } from "../../raft/index.js";
 import { freeBytesForRebuild, volumeShares, volumeSpaceAsync, type VolumeSpace } from "../../storage/backend/index.js";
 import {
   announcedBytesOf,
@@ -72,10 +72,8 @@ export class SnapshotFiles implements MemberSnapshots {
     this.#saves = options.registry.histogram("etcd_snap_db_save_total_duration_seconds");
   }
 
-  open(message: Message, opened: (snapshot: OpenSnapshot | Error) => void): void {
-    this.#options.client
-      .openFile(this.#sendsLmdb(message.to))
-      .then((file) => opened(mergeSnapshot(message, file)), opened);
+  open(to: bigint, opened: (snapshot: OpenSnapshot | Error) => void): void {
+    this.#options.client.openFile(this.#sendsLmdb(to)).then((file) => opened(openSnapshotOf(file)), opened);
   }
 
   /**
@@ -87,8 +85,7 @@ export class SnapshotFiles implements MemberSnapshots {
     return network.acceptsLmdb(to) && 2 * progress.dbSizeInUse > progress.dbSize;
   }
 
-  async keep({ snapshot, from }: Message, bytes: SnapshotBytes): Promise<void> {
-    if (snapshot === null) throw new SnapshotFileError("the message has no snapshot");
+  async keep({ snapshot, from }: SnapshotMessage, bytes: SnapshotBytes): Promise<void> {
     if (this.#receiving.size >= receivingMax) throw new Error("too many snapshots are being received");
     const { logger } = this.#options;
     const logFields = { "incoming-snapshot-index": snapshot.index, "remote-snapshot-sender-id": memberIdText(from) };
@@ -215,20 +212,15 @@ export async function makeSnapDir(path: string): Promise<void> {
   if (made !== undefined) await syncDirectory(dirname(path));
 }
 
-/** Pairs the file with Raft's message. The message takes on the file's metadata, which may be that of a later entry. */
-function mergeSnapshot(message: Message, file: OutgoingSnapshot): OpenSnapshot | Error {
+function openSnapshotOf(file: OutgoingSnapshot): OpenSnapshot | Error {
   const { index, term, confState, fileBytes } = file.state;
-  if (index < message.snapshot!.index) {
+  // A new member can be elected while it is still installing its first snapshot.
+  if (confState.length === 0) {
     file.drop();
-    return new Error(`the store is only at entry ${index}, before the requested snapshot`);
+    return new Error("the store is empty");
   }
   const snapshot = { index, term, confState: parseConfState(confState), data: v2StoreOf(file.state) };
-  return {
-    message: { ...message, snapshot },
-    size: fileBytes,
-    bytes: file.chunks(),
-    drop: () => file.drop(),
-  };
+  return { snapshot, size: fileBytes, bytes: file.chunks(), drop: () => file.drop() };
 }
 
 /** Returns the membership in the v2 store format, which etcd puts into a snapshot message. */

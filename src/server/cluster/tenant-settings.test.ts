@@ -27,7 +27,7 @@ function outcomeOf(others: readonly (boolean | null)[], isOn = false): string | 
     {
       view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
       network: { sendRequest: peers.sendRequest.bind(peers), requireTenants: () => {} },
-      raft: { node: { firstIndex: 1 }, cutUpTo: () => {} },
+      raft: { node: { log: { prevIndex: 0 } }, cutUpTo: () => {} },
       requests: {
         propose: (_field, bytes, start, end) => {
           outcome = decodeTenantChangeRequest(bytes, start, end).members;
@@ -61,7 +61,7 @@ test("the error names a member that lacks support or is unreachable", () => {
 test("rejects unsupported members until the log has no entries that were subject to tenant settings", () => {
   const required: boolean[] = [];
   const cuts: number[] = [];
-  const node = { firstIndex: 1 };
+  const node = { log: { prevIndex: 0 } };
   const settings = new TenantSettings(
     {
       view: { members: new Map(), others: [] },
@@ -75,7 +75,7 @@ test("rejects unsupported members until the log has no entries that were subject
   settings.state = { settings: [], changedIndex: 9 };
   settings.tick();
   assert.deepEqual([required.splice(0), cuts], [[true, true], [9]]);
-  node.firstIndex = 10;
+  node.log.prevIndex = 9;
   settings.tick();
   settings.tick();
   assert.deepEqual(required, [false]);

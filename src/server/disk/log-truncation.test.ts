@@ -11,16 +11,18 @@ const confState = (...voters: bigint[]): ConfState => ({
   autoLeave: false,
 });
 /** A fake log up to `lastIndex`, with ten bytes per entry. */
-const node = (firstIndex = 1, lastIndex = 0, replicatedIndex = 0) => ({
-  replicatedIndex,
-  termOf: (index: number) => Math.floor(index / 100),
-  firstIndex,
+const node = (firstIndex = 1, lastIndex = 0) => ({
+  termAt: (index: number) => Math.floor(index / 100),
+  prevIndex: firstIndex - 1,
+  lastIndex,
+  bytesAfter: (index: number) => 10 * (lastIndex - index),
   indexBeforeNewest: (bytes: number, indexMax = Infinity) =>
     Math.min(indexMax, Math.max(firstIndex - 1, lastIndex - Math.floor(bytes / 10))),
 });
-const noPeers: Followers = { areNone: true, neededIndex: Infinity };
-const withPeers: Followers = { areNone: false, neededIndex: Infinity };
-const receiverAt = (index: number): Followers => ({ areNone: false, neededIndex: index });
+const noPeers: Followers = { areNone: true, neededIndex: Infinity, replicatedIndex: 0 };
+const withPeers: Followers = { areNone: false, neededIndex: Infinity, replicatedIndex: 0 };
+const receiverAt = (index: number): Followers => ({ ...withPeers, neededIndex: index });
+const allAt = (index: number): Followers => ({ ...withPeers, replicatedIndex: index });
 
 function truncation(start = 0): LogTruncation {
   const options = { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000, receiversBytesMax: 5000 };
@@ -48,12 +50,16 @@ test("truncates a large log early, and keeps only the catch-up entries that fit 
 
 test("between marks, drops the flushed entries that every member has, except for the newest", () => {
   const log = truncation();
-  assert.deepEqual(log.next(90, node(1, 90, 90), withPeers), { mark: null, compactIndex: 84 });
-  assert.equal(log.next(90, node(85, 90, 90), withPeers), null);
-  assert.equal(log.next(90, node(1, 90, 40), withPeers)?.compactIndex, 40, "a member lags");
-  assert.equal(log.next(50, node(1, 90, 90), withPeers)?.compactIndex, 50, "the database lags");
-  assert.equal(log.next(90, node(1, 90, 90), receiverAt(60))?.compactIndex, 60, "a new member receives a snapshot");
-  assert.equal(log.next(90, node(1, 90, 0), withPeers), null, "the leader runs etcd");
+  assert.deepEqual(log.next(90, node(1, 90), allAt(90)), { mark: null, compactIndex: 84 });
+  assert.equal(log.next(90, node(85, 90), allAt(90)), null);
+  assert.equal(log.next(90, node(1, 90), allAt(40))?.compactIndex, 40, "a member lags");
+  assert.equal(log.next(50, node(1, 90), allAt(90))?.compactIndex, 50, "the database lags");
+  assert.equal(
+    log.next(90, node(1, 90), { ...allAt(90), neededIndex: 60 })?.compactIndex,
+    60,
+    "a new member receives a snapshot",
+  );
+  assert.equal(log.next(90, node(1, 90), allAt(0)), null, "the leader runs etcd");
 });
 
 test("a forced truncation removes entries as soon as the store has flushed them", () => {
@@ -105,21 +111,6 @@ test("nothing is compacted twice", () => {
 const one = confState(1n);
 const two = confState(1n, 2n);
 
-test("a snapshot for a follower is the newest flushed state, with the configuration at that index", () => {
-  const truncation = new LogTruncation(
-    { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000, receiversBytesMax: 5000 },
-    { index: 10, confState: one },
-  );
-  const log = { termOf: (index: number) => (index > 500 ? 0 : 3) };
-  assert.equal(truncation.snapshotAt(0, log), null);
-  assert.equal(truncation.snapshotAt(9, log), null, "before the mark");
-  assert.equal(truncation.snapshotAt(501, log), null, "not in the log");
-  truncation.confChanged(40, two);
-  assert.equal(truncation.snapshotAt(39, log)!.confState, one);
-  const { index, term, confState } = truncation.snapshotAt(40, log)!;
-  assert.deepEqual([index, term, confState], [40, 3, two]);
-});
-
 test("the log restarts at an installed snapshot, and earlier configuration changes are ignored", () => {
   const truncation = new LogTruncation(
     { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000, receiversBytesMax: 5000 },
@@ -134,7 +125,7 @@ test("the log restarts at an installed snapshot, and earlier configuration chang
 test("a follower is near the end of the log if it lacks at most half of the retained entries and bytes", () => {
   const log = truncation();
   const isNearEnd = (index: number, indexBeforeNewest = node(1, 100).indexBeforeNewest): boolean =>
-    log.isNearEnd(index, { lastIndex: 100, indexBeforeNewest });
+    log.isNearEnd(index, { ...node(1, 100), indexBeforeNewest });
   assert.deepEqual([isNearEnd(88), isNearEnd(87)], [true, false], "a quarter of 1,000 bytes is kept");
   const withSmallEntries = (): number => 0;
   assert.deepEqual(

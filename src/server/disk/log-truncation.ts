@@ -7,11 +7,9 @@
  * Thread: main. Invariant: a mark is never above the index that LMDB has flushed, nor above the index that Raft knows
  * to be applied.
  */
-import { EntryType, type EntryBatch } from "../../platform/base/index.js";
-import type { RawNode, Snapshot } from "../../raft/index.js";
+import type { RaftNode } from "../../raft/index.js";
 import type { ConfState } from "../../proto/index.js";
 
-const noData = new Uint8Array(0);
 /**
  * A member without peers keeps no entries for slow followers. Its in-memory log is compacted whenever it holds this
  * many entries or bytes that LMDB has flushed. The thresholds still let a member that joins a young cluster receive the
@@ -40,6 +38,8 @@ export interface Followers {
    * Peers that are receiving a snapshot will need the entries after this index. Infinity if there are no such peers.
    */
   readonly neededIndex: number;
+  /** The last entry that every member has. */
+  readonly replicatedIndex: number;
 }
 
 interface LogTruncationOptions {
@@ -51,7 +51,7 @@ interface LogTruncationOptions {
   readonly receiversBytesMax: number;
 }
 
-type LogInMemory = Pick<RawNode, "termOf" | "firstIndex" | "replicatedIndex" | "indexBeforeNewest">;
+type LogInMemory = RaftNode["log"];
 
 export class LogTruncation {
   readonly #options: LogTruncationOptions;
@@ -103,24 +103,13 @@ export class LogTruncation {
   }
 
   /**
-   * Returns the newest flushed state as a snapshot for a follower. The file that is eventually sent is at least as new.
-   * Returns null if there is no such state, or if the log cannot continue from it.
-   */
-  snapshotAt(flushedIndex: number, node: Pick<RawNode, "termOf">): Snapshot | null {
-    const term = node.termOf(flushedIndex);
-    if (flushedIndex === 0 || term === 0 || flushedIndex < this.#markIndex) return null;
-    const { confState } = this.#confStates.findLast(({ index }) => index <= flushedIndex)!;
-    return { index: flushedIndex, term, confState, data: noData };
-  }
-
-  /**
    * Returns whether a follower that has the log up to `index` lacks at most half of what a truncation keeps in memory.
    * This is checked in bytes as well as entries, because a few large entries can weigh as much as thousands of small
    * ones.
    */
-  isNearEnd(index: number, node: Pick<RawNode, "lastIndex" | "indexBeforeNewest">): boolean {
+  isNearEnd(index: number, log: LogInMemory): boolean {
     const { catchupEntries } = this.#options;
-    return node.lastIndex - index <= catchupEntries / 2 && index >= node.indexBeforeNewest(this.#keptBytesMin / 2);
+    return log.lastIndex - index <= catchupEntries / 2 && index >= log.indexBeforeNewest(this.#keptBytesMin / 2);
   }
 
   /**
@@ -135,40 +124,40 @@ export class LogTruncation {
    * Returns the truncation to perform now that LMDB has flushed up to `flushedIndex`, or null if none is due.
    * `needsSegment` makes a mark due, because the WAL is short of disk space.
    */
-  next(flushedIndex: number, node: LogInMemory, followers: Followers, needsSegment = false): Truncation | null {
+  next(flushedIndex: number, log: LogInMemory, followers: Followers, needsSegment = false): Truncation | null {
     const { snapshotCount, logBytesMax } = this.#options;
     const entries = flushedIndex - this.#markIndex;
     const overBytes = this.#bytes > logBytesMax;
     const isForced = this.#forcedIndex > 0 && flushedIndex >= this.#forcedIndex;
     if (entries <= 0 || (entries < snapshotCount && !overBytes && !isForced && !needsSegment))
-      return this.#nextInMemory(flushedIndex, node, followers);
+      return this.#nextInMemory(flushedIndex, log, followers);
     while (this.#confStates.length > 1 && this.#confStates[1]!.index <= flushedIndex) this.#confStates.shift();
     this.#markIndex = flushedIndex;
     this.#bytes = this.#bytesInMemory = 0;
     if (isForced) this.#forcedIndex = 0;
-    const mark = { index: flushedIndex, term: node.termOf(flushedIndex), confState: this.#confStates[0]!.confState };
+    const mark = { index: flushedIndex, term: log.termAt(flushedIndex), confState: this.#confStates[0]!.confState };
     if (followers.areNone || isForced) return { mark, compactIndex: flushedIndex };
     const keptBytes = overBytes ? this.#keptBytesMin : logBytesMax;
-    return { mark, compactIndex: this.#unneededIndex(node, followers, keptBytes) };
+    return { mark, compactIndex: this.#unneededIndex(log, followers, keptBytes) };
   }
 
   /** Returns an in-memory compaction to perform between marks, because the next mark may be far away. */
-  #nextInMemory(flushedIndex: number, node: LogInMemory, followers: Followers): Truncation | null {
-    if (followers.areNone) return this.#nextForSingleMember(flushedIndex, node);
+  #nextInMemory(flushedIndex: number, log: LogInMemory, followers: Followers): Truncation | null {
+    if (followers.areNone) return this.#nextForSingleMember(flushedIndex, log);
     // Drop the entries kept for snapshot receivers once they have caught up. Without such entries, the log stays below
     // this size.
-    const unneededIndex = this.#unneededIndex(node, followers, 2 * this.#options.logBytesMax);
-    const compactIndex = Math.max(unneededIndex, this.#replicatedIndex(flushedIndex, node, followers));
-    return compactIndex < node.firstIndex ? null : { mark: null, compactIndex };
+    const unneededIndex = this.#unneededIndex(log, followers, 2 * this.#options.logBytesMax);
+    const compactIndex = Math.max(unneededIndex, this.#replicatedIndex(flushedIndex, log, followers));
+    return compactIndex <= log.prevIndex ? null : { mark: null, compactIndex };
   }
 
   /**
    * Returns the last index that may be dropped from memory because no member lacks it. With large values, new entries
    * then reuse that memory, instead of faulting in hundreds of megabytes.
    */
-  #replicatedIndex(flushedIndex: number, node: LogInMemory, { neededIndex }: Followers): number {
-    const indexMax = Math.min(node.replicatedIndex, flushedIndex, neededIndex);
-    return node.indexBeforeNewest(replicatedShare * this.#options.logBytesMax, indexMax);
+  #replicatedIndex(flushedIndex: number, log: LogInMemory, { neededIndex, replicatedIndex }: Followers): number {
+    const indexMax = Math.min(replicatedIndex, flushedIndex, neededIndex);
+    return log.indexBeforeNewest(replicatedShare * this.#options.logBytesMax, indexMax);
   }
 
   /**
@@ -176,25 +165,17 @@ export class LogTruncation {
    * mark that slow followers may still need, and those that snapshot receivers will need. Dropping the latter would
    * force a receiver to get another snapshot, and under steady writes it would never catch up.
    */
-  #unneededIndex(node: LogInMemory, { neededIndex }: Followers, keptBytes: number): number {
+  #unneededIndex(log: LogInMemory, { neededIndex }: Followers, keptBytes: number): number {
     const { catchupEntries, receiversBytesMax } = this.#options;
     const bytes = neededIndex === Infinity ? keptBytes : receiversBytesMax;
-    const overBytes = Math.min(node.indexBeforeNewest(bytes), this.#markIndex);
-    return Math.max(Math.min(this.#markIndex - catchupEntries, neededIndex), overBytes, node.firstIndex - 1);
+    const overBytes = Math.min(log.indexBeforeNewest(bytes), this.#markIndex);
+    return Math.max(Math.min(this.#markIndex - catchupEntries, neededIndex), overBytes, log.prevIndex);
   }
 
-  #nextForSingleMember(flushedIndex: number, { firstIndex }: Pick<RawNode, "firstIndex">): Truncation | null {
-    const entries = flushedIndex - firstIndex + 1;
+  #nextForSingleMember(flushedIndex: number, { prevIndex }: LogInMemory): Truncation | null {
+    const entries = flushedIndex - prevIndex;
     if (entries <= 0 || (entries < singleMemberEntriesMax && this.#bytesInMemory < singleMemberBytesMax)) return null;
     this.#bytesInMemory = 0;
     return { mark: null, compactIndex: flushedIndex };
   }
-}
-
-/**
- * Returns whether the entry at position `i` of the batch changes the configuration. A change that Raft dropped has
- * become an empty normal entry, and does not count.
- */
-export function isConfChange(batch: EntryBatch, i: number): boolean {
-  return batch.types[i] !== EntryType.Normal;
 }

@@ -10,7 +10,7 @@ import {
   RequestField,
   type RequestOpInit,
 } from "../../proto/index.js";
-import { message as raftMessage, MessageType } from "../../raft/index.js";
+import { message as raftMessage } from "../../peer/messages.test-support.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
 import type { DiskState } from "../cluster/publisher.js";
 import { FakeDisk } from "./fake-disk.test-support.js";
@@ -171,7 +171,7 @@ test("a low disk raises the alarm only while no quorum has space", async () => {
   const stateAfter = (change: typeof withdrawal): boolean[] => {
     Object.assign(withdrawal, change);
     guard.tick();
-    return [diskStates.at(-1)!.low, !guard.admits(raftMessage({ type: MessageType.App, from: 2n, to: 1n }))];
+    return [diskStates.at(-1)!.low, !guard.admits(raftMessage("append"))];
   };
   assert.deepEqual(stateAfter({ hasQuorumWithSpace: null }), [false, false]);
   assert.deepEqual(stateAfter({ hasQuorumWithSpace: true }), [false, true]);

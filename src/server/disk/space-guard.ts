@@ -9,7 +9,7 @@
 import { Quota, requestCost, type ActiveAlarm } from "../../apply/index.js";
 import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
-import { MessageType, type Message } from "../../raft/index.js";
+import type { Append, Proposal } from "../../raft/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { Publisher } from "../cluster/publisher.js";
 import type { Proposals } from "../requests/proposals.js";
@@ -75,13 +75,13 @@ export class SpaceGuard {
   }
 
   /** Returns whether the entries of a peer's append or proposal can be stored. If so, they are counted as in flight. */
-  admits({ type, entries }: Message): boolean {
+  admits({ kind, entries }: Append | Proposal): boolean {
     if (this.#disk === undefined) return true;
     let bytes = 0;
     for (let i = 0; i < entries.length; i++) bytes += entries[i]!.bytes.length;
     // A leader cannot leave an entry to the others.
-    const isAdmitted = !(type === MessageType.App && this.dropsEntries) && this.#disk.admitEntries(bytes);
-    this.#hasDropped ||= !isAdmitted && type === MessageType.App;
+    const isAdmitted = !(kind === "append" && this.dropsEntries) && this.#disk.admitEntries(bytes);
+    this.#hasDropped ||= !isAdmitted && kind === "append";
     return isAdmitted;
   }
 

@@ -178,7 +178,7 @@ export class DivergenceCheck implements PeerGuard {
   #acquireIdentity(): void {
     const { core, history, identity, directoryId } = this.#options;
     if (!this.#hasJoined || history.identity.length > 0) return;
-    const followers = core.raft.node.status().progress.flatMap(({ id, match }) => (match > 0 ? id : []));
+    const followers = core.raft.node.progress().flatMap(({ id, match }) => (match > 0 ? id : []));
     const members: IdentitySource[] = [
       { identity: [], directoryId, isVoter: this.#isVoter(identity.memberId), sharesLog: true },
     ];

@@ -6,7 +6,7 @@ import { CommitMonitor } from "./commit-monitor.js";
 const backendStall = "backend commits are not completing";
 
 class Harness {
-  readonly raft = { commitIndex: 10, lastIndex: 10, isInstalling: false, allDurable: true, durableToken: 1 };
+  readonly raft = { commitIndex: 10, lastIndex: 10, isInstalling: false, writes: { inFlight: 0, durableToken: 1 } };
   readonly progress = { flushedIndex: 10 };
   readonly symptoms = { condition: { laggingFor: 1 } };
   readonly monitor: CommitMonitor;
@@ -79,15 +79,15 @@ test("allows a snapshot installation to take minutes, but not forever", () => {
 
 test("reports a stalled WAL, which keeps entries from ever reaching the backend", () => {
   const harness = new Harness();
-  harness.raft.allDurable = false;
-  for (let i = 0; i < 10; i++, harness.raft.durableToken++) assert.equal(harness.after(6), undefined);
+  harness.raft.writes.inFlight = 1;
+  for (let i = 0; i < 10; i++, harness.raft.writes.durableToken++) assert.equal(harness.after(6), undefined);
   assert.equal(harness.after(8), "WAL writes are not completing");
 });
 
 test("does not report a stall while the member still applies writes from memory", () => {
   const harness = new Harness();
   harness.symptoms.condition.laggingFor = 0;
-  harness.raft.allDurable = false;
+  harness.raft.writes.inFlight = 1;
   assert.equal(harness.after(60), undefined);
   harness.raft.lastIndex++;
   assert.equal(harness.after(2), "WAL writes are not completing");

@@ -14,7 +14,9 @@ const graceMs = { defragmenting: 60_000, installing: 600_000 };
 
 interface CommitMonitorOptions {
   readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout" | "backendBatchInterval">;
-  readonly raft: Pick<RaftLoop, "commitIndex" | "lastIndex" | "isInstalling" | "allDurable" | "durableToken">;
+  readonly raft: Pick<RaftLoop, "commitIndex" | "lastIndex" | "isInstalling"> & {
+    readonly writes: Pick<RaftLoop["writes"], "durableToken" | "inFlight">;
+  };
   readonly progress: { readonly flushedIndex: number };
   readonly symptoms: { readonly condition: { readonly laggingFor: number } };
   readonly logger: Logger;
@@ -58,7 +60,7 @@ export class CommitMonitor {
   tick(): void {
     const { config, raft, progress, symptoms, stateChanged } = this.#options;
     this.#backend.tick(config.heartbeatInterval, progress.flushedIndex, raft.commitIndex > progress.flushedIndex);
-    this.#wal.tick(config.heartbeatInterval, raft.durableToken, !raft.allDurable);
+    this.#wal.tick(config.heartbeatInterval, raft.writes.durableToken, raft.writes.inFlight > 0);
     this.#commits.tick(config.heartbeatInterval, raft.commitIndex, raft.lastIndex > raft.commitIndex);
     // The grace lasts until the next commit, which comes only after the operation has ended.
     if (this.#backend.stalledMs === 0) this.#graceMs = 0;

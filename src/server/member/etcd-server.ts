@@ -41,7 +41,6 @@ import { Ticker } from "./ticker.js";
 import { SnapshotFiles } from "../cluster/snapshot-files.js";
 import type { MemberDependencies } from "./member-dependencies.js";
 import { openStorage, type OpenedStorage } from "../bootstrap/storage.js";
-import { advanceFirstElection } from "../raft/first-election.js";
 import type { ServerDependencies } from "./server-dependencies.js";
 
 /** Interval between checks of the free disk space, of divergence, and of whether to return unused memory to the OS. */
@@ -101,7 +100,6 @@ export class EtcdServer {
   readonly #growthTimer: NodeJS.Timeout | undefined;
   readonly #checkTimer: NodeJS.Timeout;
   readonly #databaseLock: DatabaseLock | null;
-  readonly #cancelTickAdvance: () => void;
   readonly #detach: () => void;
 
   /**
@@ -309,8 +307,6 @@ export class EtcdServer {
       }, growthPollMs);
     void space.poll();
     this.#databaseLock = parts.databaseLock;
-    const { memberId, config } = this;
-    this.#cancelTickAdvance = advanceFirstElection({ core, network, config, logger: dependencies.logger, memberId });
   }
 
   /** The progress last reported by the apply thread. */
@@ -360,10 +356,10 @@ export class EtcdServer {
     this.#ticker.stop();
     clearInterval(this.#checkTimer);
     clearInterval(this.#growthTimer);
-    this.#cancelTickAdvance();
     this.#databaseLock?.release();
+    this.core.raft.sendCommit();
     await this.#network.close();
-    this.core.stop();
+    this.core.raft.stop();
     await this.snapshots.stop();
     await Promise.all([this.#storage.apply.stop(), this.history.save()]);
     await this.#jobs.close();
@@ -427,6 +423,7 @@ function makeCore(
       // choosing IDs whose hashes collide.
       prng: new SeededPrng(Math.floor(Math.random() * 2 ** 53)),
       nowMs: () => performance.now(),
+      createTimer: createLoopTimer,
       leaseCheckpointMs,
       alarmBoard: alarmBoard && new AlarmBoard(alarmBoard),
       startMs,

@@ -12,13 +12,13 @@ import {
   RequestField,
   type InternalRaftRequest,
 } from "../../proto/index.js";
-import { message, MessageType, none, type Message } from "../../raft/index.js";
+import { message, ofKind, type MessageKind, type MessageOf } from "../../peer/messages.test-support.js";
+import { none, type Message } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import { FakeDisk } from "../disk/fake-disk.test-support.js";
 import { MemberCore } from "./member-core.js";
 import { MemberHarness } from "./member-harness.test-support.js";
-import { advanceFirstElection } from "../raft/first-election.js";
 import { anonymousCaller } from "../requests/callers.js";
 
 const putField = 4;
@@ -51,10 +51,12 @@ class Harness extends MemberHarness {
     this.core.onProgress();
   }
 
-  receive(fields: Partial<Message> & { readonly type: MessageType }): string {
-    const result = this.core.step(message({ to: 1n, from: 2n, term: 2, ...fields }));
-    this.core.raft.pump();
-    return result;
+  receive<K extends MessageKind>(kind: K, fields: Partial<MessageOf<K>> = {}): void {
+    this.core.receiveAll([message(kind, fields)]);
+  }
+
+  get hasCampaigned(): boolean {
+    return ofKind("voteRequest", this.sent).some(({ isPreVote }) => isPreVote);
   }
 
   propose(callId: number, request = put): EtcdError | null {
@@ -108,27 +110,6 @@ test("--feature-gates=PriorityRequest=true: accepts lease revokes while other re
   assert.deepEqual(await errorsWith(["--feature-gates=PriorityRequest=true"]), [tooMany, undefined]);
 });
 
-test("--initial-election-tick-advance: fast-forwards the election timer to two ticks once peers are connected", (t) => {
-  t.mock.timers.enable({ apis: ["setInterval"] });
-  const ticksUntilVote = (flags: readonly string[]): number => {
-    const harness = new Harness(3, flags);
-    let activeSince: number | null = null;
-    const { config, logger } = harness.dependencies;
-    const network = { activeSince: () => activeSince };
-    const cancel = advanceFirstElection({ core: harness.core, network, config, logger, memberId: 1n });
-    t.mock.timers.tick(1000);
-    activeSince = 1;
-    t.mock.timers.tick(50);
-    cancel();
-    let ticks = 0;
-    for (; harness.sent.length === 0 && ticks < 100; ticks++) harness.core.tick();
-    return ticks;
-  };
-  const usual = ticksUntilVote(["--initial-election-tick-advance=false"]);
-  assert.ok(usual >= 10 && usual < 20);
-  assert.equal(ticksUntilVote([]), usual - 8);
-});
-
 test("blocks calls when too much is waiting for a slow disk, and unblocks when the disk catches up", async () => {
   const harness = await startSingleMember();
   harness.isDiskFast = false;
@@ -144,7 +125,7 @@ test("a follower accepts calls while it catches up", () => {
   harness.isDiskFast = false;
   const data = new Uint8Array(65 << 20);
   const entries = [EntryBatch.single({ term: 2, index: 4, type: EntryType.Normal, data })];
-  harness.receive({ type: MessageType.App, index: 3, logTerm: 1, entries, commit: 3 });
+  harness.receive("append", { prevIndex: 3, prevTerm: 1, entries, commit: 3 });
   assert.equal(harness.appends.at(-1)!.batches[0]?.lastIndex, 4);
   assert.equal(harness.core.requests.blocked, false);
 });
@@ -173,7 +154,7 @@ test("campaigns after one to two times --election-timeout without a leader, in t
   ] as const) {
     const harness = new Harness(3, flags);
     let ticks = 0;
-    while (!harness.sent.some(({ type }) => type === MessageType.PreVote)) {
+    while (!harness.hasCampaigned) {
       assert.ok(ticks < 2 * ticksMin, `${ticks} ticks`);
       harness.core.tick();
       ticks++;
@@ -215,11 +196,11 @@ test("without a leader, holds proposals and reads up to a limit, rejects further
 test("forwards held proposals to a new leader and matches the committed entries to their callers", async () => {
   const harness = new Harness(3);
   harness.propose(7);
-  harness.receive({ type: MessageType.Heartbeat, commit: 0 });
-  const forwarded = harness.sent.find(({ type }) => type === MessageType.Prop)!;
+  harness.receive("heartbeat", { commit: 0 });
+  const forwarded = ofKind("proposal", harness.sent)[0]!;
   assert.deepEqual([forwarded.to, forwarded.entries[0]!.count], [2n, 1]);
   const entries = [forwarded.entries[0]!.at(2, 4)];
-  harness.receive({ type: MessageType.App, index: 3, logTerm: 1, entries, commit: 4 });
+  harness.receive("append", { prevIndex: 3, prevTerm: 1, entries, commit: 4 });
   await nextTurn();
   assert.deepEqual(harness.sentToApply.at(-1)!.callIds, [7]);
 });
@@ -227,14 +208,14 @@ test("forwards held proposals to a new leader and matches the committed entries 
 test("fails proposals lost with an exited leader once the next leader commits an entry", async () => {
   for (const hasExited of [true, false]) {
     const harness = new Harness(3);
-    harness.receive({ type: MessageType.Heartbeat, commit: 3 });
+    harness.receive("heartbeat", { commit: 3 });
     harness.propose(7);
     harness.propose(8);
-    const [, kept] = harness.sent.filter(({ type }) => type === MessageType.Prop);
-    harness.receive({ type: MessageType.App, index: 3, logTerm: 1, entries: [kept!.entries[0]!.at(2, 4)], commit: 3 });
+    const [, kept] = ofKind("proposal", harness.sent);
+    harness.receive("append", { prevIndex: 3, prevTerm: 1, entries: [kept!.entries[0]!.at(2, 4)], commit: 3 });
     if (hasExited) harness.core.peerExited(2n);
     const entries = [EntryBatch.single({ term: 3, index: 5, type: EntryType.Normal, data: new Uint8Array() })];
-    harness.receive({ type: MessageType.App, from: 3n, term: 3, index: 4, logTerm: 2, entries, commit: 5 });
+    harness.receive("append", { from: 3n, term: 3, prevIndex: 4, prevTerm: 2, entries, commit: 5 });
     await nextTurn();
     assert.deepEqual(
       harness.sentToApply.flatMap(({ callIds }) => callIds),
@@ -254,18 +235,18 @@ test("a deposed leader fails the proposals that its successor does not have", as
   harness.core.raft.node.campaign();
   harness.core.raft.pump();
   await nextTurn();
-  harness.receive({ type: MessageType.PreVoteResp });
+  harness.receive("voteResponse", { isPreVote: true });
   await nextTurn();
-  harness.receive({ type: MessageType.VoteResp });
+  harness.receive("voteResponse");
   await nextTurn();
   assert.ok(harness.core.isLeader);
   harness.propose(7);
   await nextTurn();
   const entries = [EntryBatch.single({ term: 3, index: 4, type: EntryType.Normal, data: new Uint8Array() })];
-  harness.receive({ type: MessageType.App, from: 3n, term: 3, index: 3, logTerm: 1, entries, commit: 3 });
+  harness.receive("append", { from: 3n, term: 3, prevIndex: 3, prevTerm: 1, entries, commit: 3 });
   await nextTurn();
   assert.equal(harness.failed.size, 0, "the outcome is not known yet");
-  harness.receive({ type: MessageType.Heartbeat, from: 3n, term: 3, commit: 4 });
+  harness.receive("heartbeat", { from: 3n, term: 3, commit: 4 });
   await nextTurn();
   assert.equal(
     harness.failed.get(7)?.message,
@@ -279,9 +260,9 @@ test("sends the ReadIndex for a waiting read as soon as a leader is known", () =
   read.appendCall(8, InternalOp.Head, 0, 0, 0, 0);
   harness.core.requests.readLinearizable(read.bytes, 0, read.length);
   harness.core.requests.flush();
-  harness.receive({ type: MessageType.Heartbeat, commit: 0 });
+  harness.receive("heartbeat", { commit: 0 });
   assert.deepEqual(
-    harness.sent.filter(({ type }) => type === MessageType.ReadIndex).map(({ to }) => to),
+    ofKind("readRequest", harness.sent).map(({ to }) => to),
     [2n],
   );
 });
@@ -298,15 +279,64 @@ test("--strict-reconfig-check: rejects adding a member to an unhealthy cluster, 
   }
 });
 
-test("entries overwritten by a new leader stop counting as unapplied bytes", async () => {
+test("entries count toward the memory limit until they are durable and passed to the apply thread", () => {
   const harness = new Harness(3);
-  const data = new Uint8Array(8 << 20);
-  for (let term = 2; term < 12; term++) {
-    const entries = [EntryBatch.single({ term, index: 4, type: EntryType.Normal, data })];
-    assert.equal(harness.receive({ type: MessageType.App, term, index: 3, logTerm: 1, entries, commit: 3 }), "ok");
+  const { raft } = harness.core;
+  harness.isDiskFast = false;
+  const data = new Uint8Array(40 << 20);
+  const receive = (term: number, index: number, prevTerm: number): void => {
+    const entries = [EntryBatch.single({ term, index, type: EntryType.Normal, data })];
+    harness.receive("append", { term, prevIndex: index - 1, prevTerm, entries, commit: 3 });
+    assert.deepEqual([raft.lastIndex, raft.node.log.termAt(index)], [index, term]);
+  };
+  for (let term = 2; term <= 12; term++) receive(term, 4, 1);
+  assert.equal(raft.hasMemoryForMore, true, "entries that a new leader has replaced do not count");
+  receive(12, 5, 12);
+  assert.equal(raft.hasMemoryForMore, false);
+  harness.now += 30;
+  harness.receive("heartbeat", { term: 12, commit: 4 });
+  assert.deepEqual([raft.applyingIndex, raft.hasMemoryForMore], [4, false], "it is applied ahead of the WAL");
+  harness.sync();
+  assert.equal(raft.hasMemoryForMore, true);
+
+  receive(12, 6, 12);
+  harness.sync();
+  assert.equal(raft.hasMemoryForMore, false, "durable, but not committed");
+  Object.assign(harness.dependencies.wal, { appendInstall: () => {} });
+  const snapshot = { index: 50, term: 13, confState: harness.state.ready.confState!, data: new Uint8Array(0) };
+  harness.receive("snapshot", { term: 13, snapshot });
+  assert.equal(raft.hasMemoryForMore, true, "a snapshot has replaced them");
+});
+
+test("a follower that is short of memory drops entries without a response, but still takes the commit index", () => {
+  const harness = new MemberHarness(3);
+  const garbage = { isPaused: false };
+  const core = new MemberCore({ ...harness.dependencies, garbage }, harness.state);
+  core.start();
+  const entriesAt = (index: number): EntryBatch[] => [
+    EntryBatch.single({ term: 2, index, type: EntryType.Normal, data: put }),
+  ];
+  core.receiveAll([message("append", { prevIndex: 3, prevTerm: 1, entries: entriesAt(4), commit: 3 })]);
+  core.onDurable(harness.appends.at(-1)!.token);
+  harness.sent.length = 0;
+  garbage.isPaused = true;
+  core.receiveAll([message("append", { prevIndex: 4, prevTerm: 2, entries: entriesAt(5), commit: 3 })]);
+  assert.deepEqual([core.raft.lastIndex, harness.sent], [4, []]);
+  core.receiveAll([message("append", { prevIndex: 4, prevTerm: 2, commit: 4 })]);
+  assert.equal(core.commitIndex, 4);
+});
+
+test("a quarantined member knows no leader and does not campaign, even as the sole voter", async () => {
+  const follower = new Harness(3);
+  follower.receive("heartbeat");
+  for (const harness of [follower, await startSingleMember()]) {
+    assert.notEqual(harness.core.leader, none);
+    harness.core.quarantine();
+    for (let i = 0; i < 40; i++) harness.core.tick();
+    harness.applied();
     await nextTurn();
+    assert.deepEqual([harness.core.leader, harness.core.term, harness.hasCampaigned], [none, 2, false]);
   }
-  assert.equal(harness.core.requests.blocked, false);
 });
 
 test("passes proposals received during a leadership transfer to the next leader", async () => {
@@ -315,20 +345,22 @@ test("passes proposals received during a leadership transfer to the next leader"
     harness.core.raft.node.campaign();
     harness.core.raft.pump();
     await nextTurn();
-    harness.receive({ type: MessageType.PreVoteResp });
+    harness.receive("voteResponse", { isPreVote: true });
     await nextTurn();
-    harness.receive({ type: MessageType.VoteResp });
+    harness.receive("voteResponse");
     await nextTurn();
     assert.ok(harness.core.isLeader);
-    harness.core.raft.node.transferLeader(2n);
+    harness.core.raft.node.transferLeadership(2n);
     const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: put })];
-    assert.equal(harness.receive({ type: MessageType.Prop, from: 3n, term: 0, entries }), "leaderTransfer");
+    const { lastIndex } = harness.core.raft;
+    harness.receive("proposal", { from: 3n, entries });
+    assert.equal(harness.core.raft.lastIndex, lastIndex);
     return harness;
   };
   const followed = await lead();
-  followed.receive({ type: MessageType.Heartbeat, term: 3, commit: 3 });
+  followed.receive("heartbeat", { term: 3, commit: 3 });
   await nextTurn();
-  const forwarded = followed.sent.filter(({ type }) => type === MessageType.Prop);
+  const forwarded = ofKind("proposal", followed.sent);
   assert.deepEqual(
     forwarded.map(({ to, entries }) => [to, entries[0]!.count]),
     [[2n, 1]],
@@ -339,7 +371,7 @@ test("passes proposals received during a leadership transfer to the next leader"
   assert.equal(stayed.core.raft.lastIndex, lastIndex);
   // The peers keep responding to this leader.
   for (let i = 0; i < 10; i++) {
-    for (const from of [2n, 3n]) stayed.receive({ type: MessageType.HeartbeatResp, from });
+    for (const from of [2n, 3n]) stayed.receive("heartbeatResponse", { from });
     stayed.core.tick();
   }
   assert.equal(stayed.core.raft.lastIndex, lastIndex + 1, "the transfer was aborted");
@@ -352,14 +384,14 @@ test("a leader holds forwarded proposals that it cannot store, until it has spac
     const { core } = harness;
     core.raft.node.campaign();
     core.raft.pump();
-    for (const type of [MessageType.PreVoteResp, MessageType.VoteResp]) {
+    for (const isPreVote of [true, false]) {
       await nextTurn();
-      harness.receive({ type });
+      harness.receive("voteResponse", { isPreVote });
     }
     await disk.leave(5 << 20);
     const proposal = (bytes: number): Message => {
       const entry = EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: new Uint8Array(bytes) });
-      return message({ type: MessageType.Prop, from: 3n, to: 1n, entries: [entry] });
+      return message("proposal", { from: 3n, to: 1n, entries: [entry] });
     };
     const stored = (): number[] =>
       harness.appends.flatMap(({ batches }) => batches.map(({ bytes }) => bytes.length)).filter((n) => n >= 1000);
@@ -376,15 +408,15 @@ test("a leader holds forwarded proposals that it cannot store, until it has spac
 test("a follower with a hung disk accumulates no work from heartbeats and empty appends", () => {
   const harness = new Harness(3);
   harness.isDiskFast = false;
-  harness.receive({ type: MessageType.Heartbeat, commit: 0 });
+  harness.receive("heartbeat", { commit: 0 });
   const before = harness.appends.length;
   for (let i = 0; i < 1000; i++) {
-    harness.receive({ type: MessageType.Heartbeat, commit: 3 });
-    harness.receive({ type: MessageType.App, index: 3, logTerm: 1, commit: 3 });
+    harness.receive("heartbeat", { commit: 3 });
+    harness.receive("append", { prevIndex: 3, prevTerm: 1, commit: 3 });
     harness.core.tick();
   }
   assert.equal(harness.appends.length, before);
-  const responses = (): number => harness.sent.filter(({ type }) => type === MessageType.AppResp).length;
+  const responses = (): number => ofKind("acknowledgment", harness.sent).length;
   assert.equal(responses(), 0, "nothing is acknowledged");
   harness.sync();
   assert.equal(responses(), 1);
@@ -394,24 +426,23 @@ test("a follower does not campaign while its disk is stalled, and does once it r
   const harness = new Harness(3);
   harness.isDiskFast = false;
   const entries = [EntryBatch.single({ term: 2, index: 4, type: EntryType.Normal, data: new Uint8Array(1) })];
-  harness.receive({ type: MessageType.App, index: 3, logTerm: 1, entries, commit: 3 });
+  harness.receive("append", { prevIndex: 3, prevTerm: 1, entries, commit: 3 });
   harness.now += 2001;
   const advance = (): void => {
     for (let i = 0; i < 40; i++) harness.core.tick();
   };
-  const hasCampaigned = (): boolean => harness.sent.some(({ type }) => type === MessageType.PreVote);
   advance();
-  assert.equal(hasCampaigned(), false);
+  assert.equal(harness.hasCampaigned, false);
   harness.sync();
   advance();
-  assert.equal(hasCampaigned(), true);
+  assert.equal(harness.hasCampaigned, true);
 });
 
 test("exits with etcd's message if acknowledged entries are missing from the WAL", () => {
   const harness = new Harness(3);
-  assert.equal(harness.receive({ type: MessageType.Heartbeat, commit: 3 }), "ok");
+  harness.receive("heartbeat", { commit: 3 });
   assert.deepEqual(harness.fatals, []);
-  assert.equal(harness.receive({ type: MessageType.Heartbeat, commit: 5 }), "commitBeyondLog");
+  harness.receive("heartbeat", { commit: 5 });
   assert.deepEqual(harness.fatals, [
     "tocommit(5) is out of range [lastIndex(3)]. Was the raft log corrupted, truncated, or lost?",
   ]);
@@ -539,12 +570,10 @@ test("calls stateChanged after a promoted learner has become a voter", () => {
   core.start();
   const data = new Uint8Array();
   const entries = [EntryBatch.single({ term: 2, index: 3, type: EntryType.ConfChange, data })];
-  core.receiveAll([
-    message({ type: MessageType.App, to: 1n, from: 2n, term: 2, index: 2, logTerm: 1, entries, commit: 3 }),
-  ]);
+  core.receiveAll([message("append", { prevIndex: 2, prevTerm: 1, entries, commit: 3 })]);
   core.onDurable(harness.appends.at(-1)!.token);
   observed.length = 0;
-  core.onApplyEvent({
+  const event = {
     type: "confChange",
     index: 3,
     accepted: true,
@@ -555,6 +584,9 @@ test("calls stateChanged after a promoted learner has become a voter", () => {
     confState: { ...emptyConfState, voters: [1n, 2n] },
     members: ready.members,
     removedSelf: false,
-  });
+  } as const;
+  const stale = { ...event, confState: { ...emptyConfState, voters: [1n] } };
+  assert.throws(() => core.onApplyEvent(stale), /Raft's configuration differs from the stored one/);
+  core.onApplyEvent(event);
   assert.deepEqual(observed, [false]);
 });

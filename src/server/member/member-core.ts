@@ -5,20 +5,12 @@
  *
  * Thread: main. Has no I/O, timers or clock of its own.
  */
-import { bufferBytes, memoryBudget } from "../../platform/base/index.js";
+import { bufferBytes, fail, memoryBudget } from "../../platform/base/index.js";
 import type { ActiveAlarm } from "../../apply/index.js";
 import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
-import { compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
-import {
-  decodeReadContext,
-  MessageType,
-  none,
-  Role,
-  type Message,
-  type ReadState,
-  type SoftState,
-  type StepResult,
-} from "../../raft/index.js";
+import type { ConfChangeType, ConfState } from "../../proto/index.js";
+import { applyConfChange, compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
+import { decodeReadContext, none, type Heartbeat, type Message, type Proposal } from "../../raft/index.js";
 import { Cluster } from "../cluster/cluster.js";
 import { CorruptionChecks } from "../cluster/corruption-checks.js";
 import { TenantSettings } from "../cluster/tenant-settings.js";
@@ -28,9 +20,10 @@ import { OrphanedAlarms } from "../disk/orphaned-alarms.js";
 import { SpaceGuard } from "../disk/space-guard.js";
 import { LeaseKeeper } from "../leases/lease-keeper.js";
 import { PeerLeases } from "../leases/peer-leases.js";
+import { FirstElection } from "../raft/first-election.js";
 import { HeartbeatDelays } from "../raft/heartbeat-delays.js";
 import type { RaftListener, RaftLoop } from "../raft/raft-loop.js";
-import { applyConfChange, makeRaftLoop } from "../raft/raft-node.js";
+import { makeRaftLoop } from "../raft/make-raft-loop.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { highestOwnSequence } from "../requests/request-header.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
@@ -80,11 +73,12 @@ export class MemberCore implements RaftListener {
   readonly #autoCompaction: AutoCompaction | null;
   readonly #authListeners: AuthListener[] = [];
   readonly #heartbeats: HeartbeatDelays;
+  readonly #firstElection: FirstElection;
   #leaderChanges = 0;
   /** Proposals forwarded by peers during a leadership transfer or while the disk is full, held for the next leader. */
-  #held: Message[] = [];
+  #held: Proposal[] = [];
   /** When each held proposal arrived. */
-  readonly #heldSinceMs = new WeakMap<Message, number>();
+  readonly #heldSinceMs = new WeakMap<Proposal, number>();
   #heldBytes = 0;
   #isDiverged = false;
   #isQuarantined = false;
@@ -105,6 +99,7 @@ export class MemberCore implements RaftListener {
     const parts = { ...dependencies, raft, requests, timeoutMs: requestTimeoutMs(config) };
     this.raft = raft;
     this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, dependencies.logger);
+    this.#firstElection = new FirstElection(dependencies);
     this.requests = requests;
     this.cluster = new Cluster({ ...parts, ids }, { ...ready, joined });
     const { barriers, leaderCalls, transfer, view } = this.cluster;
@@ -215,7 +210,6 @@ export class MemberCore implements RaftListener {
     this.#isQuarantined = true;
     this.#dependencies.network.setMembers([]);
     this.raft.node.stepDown();
-    this.raft.node.forgetLeader();
     this.raft.pump();
     this.setDiverged(true);
   }
@@ -228,31 +222,26 @@ export class MemberCore implements RaftListener {
   /** Handles Raft messages from peers. They share one WAL write and one write to each peer. */
   receiveAll(messages: readonly Message[]): void {
     if (this.#isQuarantined) return;
-    this.raft.pollWal();
+    const { node } = this.raft;
+    this.raft.writes.poll();
     // A follower that is short of memory drops entries, as a network may. The leader then sends them again.
     const dropsEntries = this.raft.isBacklogged || this.#dependencies.garbage?.isPaused === true;
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i]!;
       if (message.from === this.leader) this.symptoms.leaderHeard();
-      if (message.type === MessageType.App) {
+      if (message.kind === "append") {
         // Without a rejection, the leader does not keep resending entries for which there is no space.
-        if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) this.step(message);
-      } else if (message.type === MessageType.Prop && this.isLeader && !this.space.admits(message)) this.#hold(message);
-      else this.step(message);
+        if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) node.receive(message);
+      } else if (message.kind === "proposal") {
+        const lacksSpace = this.isLeader && !this.space.admits(message);
+        if (lacksSpace || node.receive(message) === "transferring") this.#hold(message);
+      } else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
     }
     this.raft.pump();
     this.#dependencies.replies.flush();
   }
 
-  /** Passes one message to Raft, without doing the work that results. */
-  step(message: Message): StepResult {
-    const result = this.raft.node.step(message);
-    if (result === "commitBeyondLog") this.#failOnLogLoss(message);
-    if (result === "leaderTransfer") this.#hold(message);
-    return result;
-  }
-
-  #hold(message: Message): void {
+  #hold(message: Proposal): void {
     const bytes = message.entries.reduce((sum, batch) => sum + batch.bytes.length, 0);
     const now = this.#dependencies.nowMs();
     const sinceMs = this.#heldSinceMs.get(message) ?? now;
@@ -276,18 +265,17 @@ export class MemberCore implements RaftListener {
    * Exits because the WAL has lost entries that this member acknowledged. It must not vote or acknowledge anything
    * again.
    */
-  #failOnLogLoss({ commit, from }: Message): void {
-    const { node } = this.raft;
+  #failOnLogLoss({ commit, from }: Heartbeat): void {
     this.#dependencies.onLogLoss?.();
     this.#dependencies.fatal(
-      `tocommit(${commit}) is out of range [lastIndex(${node.lastIndex})]. Was the raft log corrupted, truncated, or lost?`,
+      `tocommit(${commit}) is out of range [lastIndex(${this.raft.lastIndex})]. Was the raft log corrupted, truncated, or lost?`,
       { "local-member-id": memberIdText(this.#dependencies.identity.memberId), "remote-peer-id": memberIdText(from) },
     );
   }
 
-  /** Called when messages to peer `id` were dropped because it is unreachable or its queue is full. */
+  /** Called when messages to peer `id` were dropped because it is unreachable. */
   unreachable(id: bigint): void {
-    this.raft.node.reportUnreachable(id);
+    this.raft.node.unreachable(id);
     this.raft.pump();
   }
 
@@ -307,15 +295,10 @@ export class MemberCore implements RaftListener {
     this.#campaignIfSoleVoter();
   }
 
-  /** Writes any unwritten commit index to the WAL. Must be called before the WAL is closed. */
-  stop(): void {
-    this.raft.writeCommit();
-  }
-
   /** The sole voter need not wait for an election timeout, because no other member could be the leader. */
   #campaignIfSoleVoter(): void {
     const { node } = this.raft;
-    if (node.lead !== none || node.role !== Role.Follower) return;
+    if (node.leader !== none || node.role !== "follower" || this.#isQuarantined) return;
     const { voters } = node.confState;
     if (voters.length !== 1 || voters[0] !== this.#dependencies.identity.memberId) return;
     node.campaign();
@@ -327,16 +310,18 @@ export class MemberCore implements RaftListener {
     const now = this.#dependencies.nowMs();
     const { cluster, isLeader, raft, requests, space } = this;
     raft.tick();
-    const stalledMs = raft.stalledMs(now);
+    const stalledMs = raft.writes.stalledMs(now);
     // A member with a stalled disk cannot lead, so it should not campaign either.
-    if (isLeader || !(this.#isQuarantined || cluster.transfer.isStalled(stalledMs))) raft.node.tick();
+    if (isLeader || !(this.#isQuarantined || cluster.transfer.isStalled(stalledMs))) {
+      raft.node.tick();
+      this.#firstElection.tick(raft.node, now);
+    }
     requests.proposals.proposeHeld();
+    requests.reads.tick(now);
     raft.pump();
     this.#heartbeats.sent(now, isLeader ? () => this.#peerIds() : null);
     this.#resubmitHeld();
-    raft.writeCommitWhenIdle();
     raft.truncateLog();
-    requests.reads.tick(now);
     requests.proposals.expire(now, cluster);
     this.#publisher.tick(now);
     cluster.tick(stalledMs);
@@ -371,24 +356,23 @@ export class MemberCore implements RaftListener {
     this.requests.checkUnblocked();
   }
 
-  softStateChanged(state: SoftState, before: SoftState): void {
+  leaderChanged(leader: bigint, before: bigint): void {
     const { proposals, reads } = this.requests;
-    const isLeader = state.role === Role.Leader;
-    if (isLeader !== (before.role === Role.Leader)) this.leases.leadershipChanged(isLeader);
-    if (before.role === Role.Leader && !isLeader) proposals.leaderLost();
-    if (state.lead === before.lead) return;
+    const wasLeader = before === this.raft.node.id;
+    if (this.isLeader || wasLeader) this.leases.leadershipChanged(this.isLeader);
+    if (wasLeader) proposals.leaderLost();
     this.#dependencies.stateChanged();
-    this.#publisher.leaderChanged(state.lead !== none);
-    if (state.lead !== none) {
+    this.#publisher.leaderChanged(leader !== none);
+    if (leader !== none) {
       this.#leaderChanges++;
       proposals.proposeHeld();
       reads.resend(this.#dependencies.nowMs());
     }
-    // Deferred because the Ready that reported the change is still being processed.
-    queueMicrotask(() => this.#leaderChanged());
+    // Deferred because the `pump` that reported the change is still running.
+    queueMicrotask(() => this.#afterLeaderChange());
   }
 
-  #leaderChanged(): void {
+  #afterLeaderChange(): void {
     this.#resubmitHeld();
     this.#orphanedAlarms.check(this.#dependencies.nowMs());
     this.#publisher.tick(this.#dependencies.nowMs());
@@ -400,7 +384,7 @@ export class MemberCore implements RaftListener {
     this.requests.proposals.committedIn(term);
   }
 
-  readIndexConfirmed({ index, context }: ReadState): void {
+  readConfirmed(context: Uint8Array, index: number): void {
     this.requests.reads.confirmed(decodeReadContext(context), index, this.#dependencies.nowMs());
   }
 
@@ -408,7 +392,8 @@ export class MemberCore implements RaftListener {
   onApplyEvent(event: ApplyEvent): void {
     switch (event.type) {
       case "confChange":
-        this.raft.confChangeApplied(event.index, (node) => applyConfChange(node, event));
+        this.#verifyConfChange(event);
+        this.raft.confChangeApplied(event.index, event.confState);
         this.cluster.applied(event);
         this.cluster.entriesApplied();
         this.#dependencies.stateChanged();
@@ -466,6 +451,24 @@ export class MemberCore implements RaftListener {
     this.#dependencies.replies.flush();
   }
 
+  /** Raft takes a snapshot's configuration from the message, and the store from the file, so the two could differ. */
+  #verifyConfChange({
+    index,
+    accepted,
+    changeType,
+    nodeId,
+    confState,
+  }: Extract<ApplyEvent, { type: "confChange" }>): void {
+    const { node } = this.raft;
+    // Raft may have accepted a snapshot with a newer configuration in the meantime.
+    if (index <= node.appliedIndex) return;
+    const inForce = confStateText(
+      applyConfChange(node.confState, changeType as ConfChangeType, accepted ? nodeId : none),
+    );
+    const stored = confStateText(confState);
+    if (inForce !== stored) fail("Raft's configuration differs from the stored one", { inForce, stored });
+  }
+
   /** Registers a listener that responds to logins and to changes of users or roles. */
   subscribeToAuth(listener: AuthListener): void {
     this.#authListeners.push(listener);
@@ -482,6 +485,10 @@ export class MemberCore implements RaftListener {
     this.#publisher.membersChanged(event.members);
     this.raft.applied();
   }
+}
+
+function confStateText({ voters, learners }: ConfState): string {
+  return [voters, learners].map((ids) => ids.map(memberIdText).join()).join(";");
 }
 
 function isDowngrade(from: string | null, to: string): boolean {

@@ -2,6 +2,8 @@
 import type { ApplyProgress, CallsHeader } from "../../apply/index.js";
 import type { AlarmBoard, Logger, Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
+import type { LoopTimer } from "../../platform/native/index.js";
+import type { RaftLimits } from "../../raft/index.js";
 import type { Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
@@ -11,7 +13,8 @@ import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { HistoryFile } from "../divergence/history-file.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import type { LowDiskMark } from "../disk/low-disk-mark.js";
-import type { Applier, LogWriter } from "../raft/raft-loop.js";
+import type { Applier } from "../raft/raft-loop.js";
+import type { LogWriter } from "../raft/wal-writes.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { CallerTable } from "../requests/callers.js";
 import type { StreamSink } from "../requests/replies.js";
@@ -28,15 +31,12 @@ interface MemberApply extends Applier, CallerTable {
   poll?(): void;
 }
 
-/** Limits on Raft's message size, in-flight messages per follower, and bytes passed to the apply thread at a time. */
-export interface RaftLimits {
+/** Limits that replace the defaults. */
+export interface MemberLimits extends Partial<RaftLimits> {
   /** How long a snapshot receiver may be silent before the Raft log stops retaining the entries that it needs next. */
   readonly snapshotGraceMs?: number;
   /** Maximum bytes of in-memory Raft log retained for snapshot receivers. */
   readonly receiversBytesMax?: number;
-  readonly maxSizePerMessage: number;
-  readonly maxInflightMessages: number;
-  readonly maxApplyingSize: number;
 }
 
 /** The injected dependencies of `MemberCore`. */
@@ -62,12 +62,13 @@ export interface MemberDependencies {
   /** Pauses the member while garbage is collected. Present only under a small memory limit. */
   readonly garbage?: { readonly isPaused: boolean } | undefined;
   readonly prng: Prng;
-  /** Defaults to etcd's limits. The simulation uses small ones so that they are reached. */
-  readonly limits?: RaftLimits;
+  /** The simulation uses small limits, so that they are reached. */
+  readonly limits?: MemberLimits;
   /** Interval between checkpoints of a lease. Defaults to five minutes, as in etcd. */
   readonly leaseCheckpointMs?: number | undefined;
   /** Monotonic clock, in milliseconds. */
   readonly nowMs: () => number;
+  readonly createTimer: (callback: () => void) => LoopTimer;
   /** Wall-clock time at startup, in Unix milliseconds. Forms the middle part of request IDs. */
   readonly startMs: number;
   /** Returns the wall-clock time in Unix milliseconds. */

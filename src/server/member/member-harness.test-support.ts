@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { emptyProgress, type CallsHeader } from "../../apply/index.js";
 import { SeededPrng, silentLogger, type EntryBatch } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
+import type { LoopTimer } from "../../platform/native/index.js";
 import type { EtcdError } from "../../proto/errors/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { NoNetwork } from "../../peer/index.js";
@@ -11,7 +12,7 @@ import type { WalAppend } from "../../storage/wal/index.js";
 import { firstEntries, ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { MemberState, MemberDependencies } from "./member-dependencies.js";
 import { emptyConfState } from "../../proto/index.js";
-import type { LogWriter } from "../raft/raft-loop.js";
+import type { LogWriter } from "../raft/wal-writes.js";
 
 function membersOf(count: number): Member[] {
   return Array.from({ length: count }, (_, i) => {
@@ -19,12 +20,39 @@ function membersOf(count: number): Member[] {
   });
 }
 
+/** A timer that fires only when the test says so. */
+class FakeTimer implements LoopTimer {
+  callback = (): void => {};
+  /** The delay of each `start` so far. */
+  readonly delaysMs: number[] = [];
+  isRunning = false;
+
+  start(delayMs: number): void {
+    this.delaysMs.push(delayMs);
+    this.isRunning = true;
+  }
+  stop(): void {
+    this.isRunning = false;
+  }
+  close(): void {
+    this.stop();
+  }
+  fire(): void {
+    assert.ok(this.isRunning, "the timer is not running");
+    this.isRunning = false;
+    this.callback();
+  }
+}
+
 /** Dependencies and state for member 1 of a cluster whose bootstrap entries have been applied. */
 export class MemberHarness {
   now = 1000;
   readonly progress = emptyProgress();
   readonly appends: WalAppend[] = [];
+  /** The messages that have been sent and flushed. */
   readonly sent: Message[] = [];
+  readonly #unflushed: Message[] = [];
+  readonly commitTimer = new FakeTimer();
   readonly sentToApply: { readonly batch: EntryBatch; readonly callIds: readonly number[] }[] = [];
   readonly reads: { readonly header: CallsHeader; readonly length: number }[] = [];
   readonly failed = new Map<number, EtcdError>();
@@ -64,10 +92,11 @@ export class MemberHarness {
         calls: (header, _records, length) => void this.reads.push({ header, length }),
       },
       network: Object.assign(new NoNetwork(silentLogger), {
-        send: (messages: readonly Message[]) => void this.sent.push(...messages),
+        send: (message: Message) => void this.#unflushed.push(message),
+        flush: () => void this.sent.push(...this.#unflushed.splice(0)),
       }),
       snapshots: {
-        open: (_message, done) => done(new Error("there is no store")),
+        open: (_to, done) => queueMicrotask(() => done(new Error("there is no store"))),
         keep: () => assert.fail("unexpected snapshot"),
         drop: () => assert.fail("unexpected snapshot"),
       },
@@ -80,6 +109,7 @@ export class MemberHarness {
       logger: silentLogger,
       prng: new SeededPrng(3),
       nowMs: () => this.now,
+      createTimer: (callback) => Object.assign(this.commitTimer, { callback }),
       startMs: 1,
       wallMs: () => this.now,
       fatal: (text) => void this.fatals.push(text),

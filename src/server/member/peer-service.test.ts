@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { emptyConfState } from "../../proto/index.js";
-import { message, MessageType } from "../../raft/index.js";
+import { message } from "../../peer/messages.test-support.js";
 import { MemberCore } from "./member-core.js";
 import { MemberHarness } from "./member-harness.test-support.js";
 import { PeerService } from "./peer-service.js";
@@ -33,8 +33,7 @@ test("keeps the file of a snapshot received twice only until it is installed", a
   });
   const confState = { ...emptyConfState, voters: [1n, 2n, 3n] };
   const snapshot = { index: 50, term: 2, confState, data: new Uint8Array(0) };
-  const receive = (): Promise<void> =>
-    service.receiveSnapshot(message({ type: MessageType.Snap, to: 1n, from: 2n, term: 2, snapshot }), noBytes());
+  const receive = (): Promise<void> => service.receiveSnapshot(message("snapshot", { snapshot }), noBytes());
   await receive();
   await receive();
   assert.deepEqual(dropped, [], "it is being installed");

@@ -15,8 +15,7 @@ import type {
   PeerTopic,
   SnapshotBytes,
 } from "../../peer/index.js";
-import { emptyConfState } from "../../proto/index.js";
-import { message as raftMessage, MessageType, type Message } from "../../raft/index.js";
+import { none, type Message, type SnapshotMessage } from "../../raft/index.js";
 import type { ConfChangeOutcome } from "../cluster/conf-changes.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { AutoMaintenance } from "../maintenance/auto-maintenance.js";
@@ -79,14 +78,14 @@ export class PeerService implements PeerHandler {
 
   /** False only from the bootstrap of a new cluster to its first election. A restored log starts after a snapshot. */
   get #hasHistory(): boolean {
-    const { term, firstIndex } = this.#options.core.raft.node;
-    return term !== 1 || firstIndex !== 1;
+    const { term, log } = this.#options.core.raft.node;
+    return term !== 1 || log.prevIndex !== 0;
   }
 
   receive(messages: readonly Message[]): void {
     try {
       this.#options.core.receiveAll(messages);
-      if (messages[messages.length - 1]!.type === MessageType.Heartbeat) this.#options.heartbeatReceived?.();
+      if (messages[messages.length - 1]!.kind === "heartbeat") this.#options.heartbeatReceived?.();
     } catch (error) {
       // The network would treat the exception as a malformed message and only close the connection. But Raft's state
       // may be partly modified, so rethrow it as an uncaught exception to make the member exit.
@@ -97,22 +96,20 @@ export class PeerService implements PeerHandler {
     }
   }
 
-  async receiveSnapshot(message: Message, bytes: SnapshotBytes): Promise<void> {
+  async receiveSnapshot(message: SnapshotMessage, bytes: SnapshotBytes): Promise<void> {
     const { core, snapshots } = this.#options;
     if (core.space.dropsEntries) throw new Error("the disk is nearly full");
     await snapshots.keep(message, bytes);
     this.receive([message]);
-    const { index } = message.snapshot!;
+    const { index } = message.snapshot;
     // A duplicate snapshot has the same file name as the first copy, which may still be needed.
     if (!core.raft.needsSnapshot(index)) await snapshots.drop(index);
   }
 
   openStore(): Promise<SnapshotBytes> {
     if (this.#options.core.isDiverged || this.guard?.isDisputed === true) return Promise.reject(new ErrDiverged());
-    const snapshot = { index: 0, term: 0, confState: emptyConfState, data: new Uint8Array(0) };
-    const wanted = raftMessage({ type: MessageType.Snap, from: this.memberId, to: 0n, snapshot });
     return new Promise((resolve, reject) =>
-      this.#options.snapshots.open(wanted, (store) => (store instanceof Error ? reject(store) : resolve(store.bytes))),
+      this.#options.snapshots.open(none, (store) => (store instanceof Error ? reject(store) : resolve(store.bytes))),
     );
   }
 

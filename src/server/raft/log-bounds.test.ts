@@ -8,11 +8,12 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
-import { message, MessageType, Role } from "../../raft/index.js";
+import { message, ofKind } from "../../peer/messages.test-support.js";
+import { lastIndexOf } from "../../raft/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
 import type { RaftLoop } from "./raft-loop.js";
-import { makeRaftLoop } from "./raft-node.js";
+import { makeRaftLoop } from "./make-raft-loop.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
 import { Waiters } from "../requests/waiters.js";
 
@@ -51,22 +52,21 @@ class Leader extends MemberHarness {
   private constructor(dir: string, wal: Wal) {
     super(3, { wal, flags: [`--snapshot-count=${snapshotCount}`, `--snapshot-catchup-entries=${catchupEntries}`] });
     this.#dir = dir;
-    const listener = { softStateChanged: () => {}, readIndexConfirmed: () => {}, committedIn: () => {} };
+    const listener = { leaderChanged: () => {}, readConfirmed: () => {}, committedIn: () => {} };
     const parts = { waiters: new Waiters(), ids: new RequestIdGenerator(1n, 1), listener };
     this.loop = makeRaftLoop(this.dependencies, this.state, parts);
   }
 
   async #becomeLeader(): Promise<void> {
     this.loop.node.campaign();
-    for (const term of [1, 2]) {
+    for (const isPreVote of [true, false]) {
       this.loop.pump();
       await this.waitUntilDurable();
-      const type = term === 1 ? MessageType.PreVoteResp : MessageType.VoteResp;
-      for (const from of [2n, 3n]) this.loop.node.step(message({ type, to: 1n, from, term: 2 }));
+      for (const from of [2n, 3n]) this.loop.node.receive(message("voteResponse", { from, isPreVote }));
       this.loop.pump();
     }
     await this.waitUntilDurable();
-    assert.equal(this.loop.node.role, Role.Leader);
+    assert.equal(this.loop.node.role, "leader");
   }
 
   walFailed(error: Error): void {
@@ -84,7 +84,7 @@ class Leader extends MemberHarness {
     // Without a tick, the WAL would not report writes that Raft is not waiting for.
     this.loop.tick();
     this.loop.pump();
-    while (!this.loop.allDurable) {
+    while (this.loop.writes.inFlight > 0) {
       await new Promise<void>((resolve) => (this.#wake = resolve));
       if (this.#failure !== null) throw this.#failure;
     }
@@ -95,13 +95,10 @@ class Leader extends MemberHarness {
     const { node } = this.loop;
     for (let n = 0; ; n++) {
       assert.ok(n < 1000, "appends never stop");
-      const appends = this.sent.filter(({ type, to }) => type === MessageType.App && to === from);
-      this.sent.splice(0, Infinity, ...this.sent.filter((m) => !appends.includes(m)));
+      const appends = ofKind("append", this.sent).filter(({ to }) => to === from);
+      this.sent.splice(0, Infinity, ...this.sent.filter(({ to }) => to !== from));
       if (appends.length === 0) return;
-      for (const m of appends) {
-        const index = m.entries.at(-1)?.lastIndex ?? m.index;
-        node.step(message({ type: MessageType.AppResp, to: 1n, from, term: node.term, index }));
-      }
+      for (const append of appends) node.receive(message("acknowledgment", { from, index: lastIndexOf(append) }));
       this.loop.pump();
     }
   }
@@ -121,7 +118,7 @@ class Leader extends MemberHarness {
   }
 
   get entriesInMemory(): number {
-    return this.loop.node.lastIndex - this.loop.node.firstIndex + 1;
+    return this.loop.lastIndex - this.loop.node.log.prevIndex;
   }
 
   get bytesOnDisk(): number {

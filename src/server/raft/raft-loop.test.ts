@@ -1,48 +1,30 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noWaiterCallId } from "../../apply/index.js";
-import { EntryType, SeededPrng, silentLogger, type EntryBatch } from "../../platform/base/index.js";
-import { message, MessageType, none, RawNode, Role, type Message, type Status } from "../../raft/index.js";
+import { EntryBatch, EntryType, SeededPrng, silentLogger } from "../../platform/base/index.js";
+import { message, ofKind } from "../../peer/messages.test-support.js";
+import { none, type Message } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import { firstEntries } from "../bootstrap/bootstrap.js";
 import { LogTruncation } from "../disk/log-truncation.js";
 import { anonymousCaller, Callers } from "../requests/callers.js";
 import { ProposalBuilder } from "../requests/proposal-builder.js";
-import { RaftLoop, raftStatusOf } from "./raft-loop.js";
+import { RaftLoop, type RaftListener } from "./raft-loop.js";
+import { raftStatusOf } from "./raft-status.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
 import { Waiters } from "../requests/waiters.js";
-import { type ConfState, emptyConfState, encodeRaftConfChange } from "../../proto/index.js";
+import { emptyConfState, encodeRaftConfChange } from "../../proto/index.js";
 
 const self = 0x77n;
 /** A peer that appears only in a snapshot's configuration. */
 const peer = 0x99n;
 const proposedMs = 5;
+const alone = { ...emptyConfState, voters: [self] };
 
 /** Creates a single member whose WAL and apply thread progress only when the test says so. */
 function createHarness() {
   const entries = firstEntries([{ id: self, name: "a", peerURLs: ["http://a:1"], clientURLs: [], isLearner: false }]);
   const hardState = { term: 1, vote: none, commit: 1 };
-  const node = new RawNode({
-    id: self,
-    electionTicks: 10,
-    heartbeatTicks: 1,
-    preVote: true,
-    checkQuorum: true,
-    maxSizePerMessage: 1 << 20,
-    maxInflightMessages: 512,
-    maxUncommittedSize: Number.POSITIVE_INFINITY,
-    asyncStorageWrites: true,
-    prng: new SeededPrng(1),
-    snapshot: () => null,
-    initialState: {
-      hardState,
-      confState: emptyConfState,
-      prevIndex: 0,
-      prevTerm: 0,
-      entries: [entries],
-      applied: 0,
-    },
-  });
   const appends: WalAppend[] = [];
   const marks: { index: number }[] = [];
   const installMarks: { index: number; token: number }[] = [];
@@ -59,10 +41,9 @@ function createHarness() {
     { snapshotCount: 10, catchupEntries: 2, logBytesMax: 1 << 20, receiversBytesMax: 1 << 20 },
     { index: 0, confState: emptyConfState },
   );
+  const listener: RaftListener = { leaderChanged: () => {}, readConfirmed: () => {}, committedIn: () => {} };
   const loop = new RaftLoop(
     {
-      id: self,
-      node,
       wal: {
         append: (work) => void appends.push(work),
         setQuiet: () => {},
@@ -82,23 +63,36 @@ function createHarness() {
       snapshots: { send: () => assert.fail("unexpected snapshot"), neededIndex: () => Infinity, logCut: () => {} },
       network: {
         acknowledgeWhenDurable: () => false,
-        send: (messages) => {
-          assert.ok(
-            messages.every(({ to }) => to === peer),
-            "unexpected recipient",
-          );
-          sent.push(...messages);
+        hasRoom: () => true,
+        flush: () => {},
+        send: (each) => {
+          assert.equal(each.to, peer, "unexpected recipient");
+          sent.push(each);
         },
       },
       waiters,
       ids,
       truncation,
-      listener: { softStateChanged: () => {}, readIndexConfirmed: () => {}, committedIn: () => {} },
+      listener,
       logger: { ...silentLogger, info: log, warn: log },
       nowMs: () => now,
+      createTimer: () => ({ start: () => {}, stop: () => {}, close: () => {} }),
     },
-    hardState,
+    {
+      id: self,
+      electionTicks: 10,
+      preVote: true,
+      appendBytesMax: 1 << 20,
+      windowAppendsMax: 512,
+      windowBytesMax: Infinity,
+      applyingBytesMax: Infinity,
+      unappliedBytesMax: Infinity,
+      prng: new SeededPrng(1),
+      logger: silentLogger,
+    },
+    { hardState, prevIndex: 0, prevTerm: 0, entries: [entries], appliedIndex: 0, confState: emptyConfState },
   );
+  const { node } = loop;
   const builder = new ProposalBuilder(
     ids,
     new Callers({ caller: () => {} }, { isEnabled: false, revision: 1 }),
@@ -107,6 +101,7 @@ function createHarness() {
   return {
     loop,
     node,
+    listener,
     appends,
     marks,
     installMarks,
@@ -137,15 +132,13 @@ function createHarness() {
 function createLeader(): ReturnType<typeof createHarness> {
   const member = createHarness();
   member.loop.pump();
-  member.loop.confChangeApplied(1, (node): ConfState =>
-    node.applyConfChange({ transition: 0, changes: [{ type: 0, nodeId: self }] }, 1),
-  );
+  member.loop.confChangeApplied(1, alone);
   member.apply();
   member.node.campaign();
   member.loop.pump();
-  while (!member.loop.allDurable) member.sync();
+  while (member.loop.writes.inFlight > 0) member.sync();
   member.apply();
-  assert.equal(member.node.lead, self);
+  assert.equal(member.node.leader, self);
   return member;
 }
 
@@ -196,45 +189,77 @@ test("defers writing the commit index until the next append", () => {
   member.propose(2);
   assert.equal(member.appends[before + 1]!.hardState!.commit, member.loop.commitIndex);
   member.sync();
-  member.loop.writeCommit();
+  member.loop.stop();
   assert.equal(member.appends.length, before + 3);
-  member.loop.writeCommit();
+  assert.equal(member.appends.at(-1)!.hardState!.commit, member.loop.commitIndex);
+  member.loop.stop();
   assert.equal(member.appends.length, before + 3, "written once");
+});
+
+test("writes the commit index once the WAL has been idle for a heartbeat interval", () => {
+  const member = createLeader();
+  const writesOfTick = (): number => {
+    const before = member.appends.length;
+    member.loop.tick();
+    return member.appends.length - before;
+  };
+  member.propose(1);
+  member.sync();
+  member.propose(2);
+  assert.deepEqual([writesOfTick(), writesOfTick()], [0, 0], "a write is in flight");
+  member.sync();
+  member.propose(3);
+  member.sync();
+  assert.deepEqual([writesOfTick(), writesOfTick()], [0, 1]);
+  assert.equal(member.appends.at(-1)!.hardState!.commit, member.loop.lastIndex);
+  member.sync();
+  assert.deepEqual([writesOfTick(), writesOfTick()], [0, 0]);
+});
+
+test("a proposal that the listener starts is written in the same pump", () => {
+  for (const event of ["leaderChanged", "committedIn", "readConfirmed"] as const) {
+    const member = createHarness();
+    member.loop.pump();
+    member.loop.confChangeApplied(1, alone);
+    member.listener[event] = () => member.propose(7);
+    member.node.campaign();
+    member.loop.pump();
+    member.sync();
+    if (event === "readConfirmed") member.node.read(Uint8Array.of(1));
+    if (event !== "leaderChanged") member.sync();
+    assert.equal(member.appends.at(-1)!.batches.at(-1)!.lastIndex, 3, event);
+  }
 });
 
 test("the leader's vote and term are durable before it leads (figure 2)", () => {
   const member = createHarness();
   member.loop.pump();
-  member.loop.confChangeApplied(1, (node) =>
-    node.applyConfChange({ transition: 0, changes: [{ type: 0, nodeId: self }] }, 1),
-  );
+  member.loop.confChangeApplied(1, alone);
   member.apply();
   member.node.campaign();
   member.loop.pump();
-  assert.equal(member.node.lead, none);
+  assert.equal(member.node.leader, none);
   const { hardState } = member.appends[member.appends.length - 1]!;
   assert.deepEqual([hardState!.term, hardState!.vote], [2, self]);
   member.sync();
-  assert.equal(member.node.lead, self);
+  assert.equal(member.node.leader, self);
 });
 
 test("accepts a conf change once the previous one is applied, even if later entries are not", () => {
   const member = createLeader();
   const change = (): number => {
     const data = encodeRaftConfChange({ id: 1n, type: 1, nodeId: peer });
-    assert.equal(member.node.proposeConfChange(EntryType.ConfChange, data), "ok");
+    assert.equal(member.node.propose(EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data })), "ok");
     member.loop.pump();
-    return member.node.lastIndex;
+    return member.loop.lastIndex;
   };
   const index = change();
   member.propose(11);
   member.propose(12);
   assert.ok(member.node.hasPendingConfChange);
   member.sync();
-  member.loop.confChangeApplied(index, (node) =>
-    node.applyConfChange({ transition: 0, changes: [{ type: 1, nodeId: none }] }, index),
-  );
-  assert.ok(member.node.appliedIndex < index, "the two puts are in the same unfinished apply batch");
+  member.loop.confChangeApplied(index, alone);
+  assert.equal(member.node.appliedIndex, index, "the two puts are not applied yet");
   assert.equal(member.node.hasPendingConfChange, false);
   const next = change();
   assert.equal(member.appends.at(-1)!.batches.at(-1)!.typeOf(next), EntryType.ConfChange);
@@ -254,62 +279,54 @@ test("truncates the Raft log up to the flushed index, and retains no catch-up en
     member.marks.map(({ index }) => index),
     [15],
   );
-  assert.equal(member.node.firstIndex, 16);
+  assert.equal(member.node.log.prevIndex, 15);
 });
 
-test("does not truncate the Raft log within a partly applied batch, even if its start is flushed", () => {
+test("does not truncate the Raft log past a flushed conf change whose outcome has not arrived", () => {
   const member = createLeader();
+  const data = encodeRaftConfChange({ id: 1n, type: 3, nodeId: peer });
+  member.node.propose(EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data }));
+  const index = member.loop.lastIndex;
   member.propose(...new Array<number>(30).fill(0));
   member.sync();
-  const { firstIndex } = member.applied[member.applied.length - 1]!.batch;
-  Object.assign(member.progress, { appliedIndex: firstIndex + 20, flushedIndex: firstIndex + 15 });
+  Object.assign(member.progress, { appliedIndex: index + 20, flushedIndex: index + 15 });
   member.loop.applied();
   assert.deepEqual(member.marks, []);
-  member.apply();
-  assert.deepEqual(
-    member.marks.map(({ index }) => index),
-    [firstIndex + 15],
-  );
+  const confState = { ...alone, learners: [peer] };
+  member.loop.confChangeApplied(index, confState);
+  assert.deepEqual(member.marks, [{ index: index + 15, term: 2, confState }]);
 });
 
 test("installs and acknowledges a snapshot only once its mark is durable", () => {
   const member = createHarness();
   member.loop.pump();
-  member.loop.confChangeApplied(1, (node): ConfState =>
-    node.applyConfChange({ transition: 0, changes: [{ type: 0, nodeId: self }] }, 1),
-  );
+  member.loop.confChangeApplied(1, alone);
   member.apply();
   const confState = { ...emptyConfState, voters: [self, peer] };
   const snapshot = { index: 50, term: 3, confState, data: new Uint8Array(0) };
-  member.node.step(message({ type: MessageType.Snap, to: self, from: peer, term: 3, snapshot }));
+  member.node.receive(message("snapshot", { to: self, from: peer, term: 3, snapshot }));
   member.loop.pump();
   const tokens = member.installMarks.map(({ index, token }) => [index, token]);
   assert.equal(tokens.length, 1);
   const [index, token] = tokens[0]!;
   assert.equal(index, 50);
-  const acknowledged = (): number[] =>
-    member.sent.filter(({ type }) => type === MessageType.AppResp).map((response) => response.index);
+  const acknowledged = (): number[] => ofKind("acknowledgment", member.sent).map((response) => response.index);
   // Only the write before the mark has completed.
   member.loop.durable(token! - 1);
   assert.deepEqual([member.installed, acknowledged()], [[], []]);
   member.loop.durable(token!);
   assert.deepEqual(member.installed, [50]);
-  while (!member.loop.allDurable) member.sync();
+  while (member.loop.writes.inFlight > 0) member.sync();
   assert.deepEqual(acknowledged(), [50]);
   assert.deepEqual(member.installed, [50], "once");
 });
 
 test("formats Raft's status as etcd does, with empty progress on a follower", () => {
-  const status: Status = {
-    id: 0x8e9e05c52164694dn,
-    hardState: { term: 2, vote: 0x8e9e05c52164694dn, commit: 4 },
-    softState: { lead: 0n, role: Role.Follower },
-    applied: 3,
-    leadTransferee: 0n,
-    confState: emptyConfState,
-    progress: [],
-  };
-  const id = "8e9e05c52164694d";
-  const expected = { id, term: 2, vote: id, commit: 4, lead: "0", raftState: "StateFollower", applied: 3 };
-  assert.deepEqual(raftStatusOf(status), { ...expected, progress: {}, leadtransferee: "0" });
+  const member = createLeader();
+  member.propose(1);
+  const common = { id: "77", term: 2, vote: "77", commit: 2, applied: 2, leadtransferee: "0" };
+  const progress = { 77: { match: 2, next: 4, state: "StateReplicate" } };
+  assert.deepEqual(raftStatusOf(member.node), { ...common, lead: "77", raftState: "StateLeader", progress });
+  member.node.stepDown();
+  assert.deepEqual(raftStatusOf(member.node), { ...common, lead: "0", raftState: "StateFollower", progress: {} });
 });

@@ -1,37 +1,47 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
-import { MessageType, type Message, type Progress, type Snapshot, type Status } from "../../raft/index.js";
+import { emptyConfState } from "../../proto/index.js";
+import type { MemberProgress, RaftNode, SnapshotMessage } from "../../raft/index.js";
 import { SnapshotSender } from "./snapshot-sender.js";
 
 interface Sending {
-  readonly to: bigint;
+  readonly message: SnapshotMessage;
   readonly done: (error: Error | null) => void;
 }
 
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
+const term = 7;
+/** The store is a little ahead of the index that the tests ask for. */
+const snapshot = { index: 5, term: 6, confState: emptyConfState, data: new Uint8Array(0) };
+
 function createHarness() {
   const sending: Sending[] = [];
-  const reports: [bigint, boolean][] = [];
+  const reports: [to: bigint, term: number, index: number | null][] = [];
   const dropped: bigint[] = [];
   let now = 0;
   const sender = new SnapshotSender({
+    id: 1n,
     snapshots: {
-      open: (message, done) => done({ message, size: 0, bytes: noBytes(), drop: () => void dropped.push(message.to) }),
+      open: (to, done) => done({ snapshot, size: 0, bytes: noBytes(), drop: () => void dropped.push(to) }),
     },
-    network: { sendSnapshot: ({ to }, _bytes, done) => void sending.push({ to, done }) },
-    report: (id, delivered) => reports.push([id, delivered]),
+    network: { sendSnapshot: (message, _bytes, done) => void sending.push({ message, done }) },
+    report: (...outcome) => reports.push(outcome),
     nowMs: () => now,
     truncation: { isNearEnd: (index) => index >= 90 },
     logger: silentLogger,
   });
-  const snapshot = { index: 3 } as Snapshot;
-  const send = (to: bigint): void => sender.send({ type: MessageType.Snap, to, snapshot } as Message);
+  const send = (to: bigint, indexMin = 3): void => sender.send(to, term, indexMin);
   return { sender, sending, dropped, reports, send, advance: (ms: number) => (now += ms) };
 }
 
-const log = { lastIndex: 100, indexBeforeNewest: () => 0 };
+/** Returns a leader that has this view of member 2. */
+function leaderWith(match: number, isActive: boolean): Pick<RaftNode, "progress" | "log"> {
+  const member: MemberProgress = { id: 2n, match, next: match + 1, mode: "probing", isLearner: false, isActive };
+  const log = { prevIndex: 0, lastIndex: 100, termAt: () => term, indexBeforeNewest: () => 0, bytesAfter: () => 0 };
+  return { progress: () => [member], log };
+}
 
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
@@ -42,18 +52,22 @@ test("reports the outcome of each snapshot transfer to Raft", () => {
   sending[0]!.done(new Error("connection reset"));
   sending[1]!.done(null);
   assert.deepEqual(reports, [
-    [2n, false],
-    [3n, true],
+    [2n, term, null],
+    [3n, term, 5],
   ]);
   assert.deepEqual(dropped, [2n, 3n]);
+  assert.deepEqual(sending[1]!.message, { kind: "snapshot", from: 1n, to: 3n, term, snapshot });
+});
+
+test("does not send a store from which the Raft log cannot continue", () => {
+  const { sending, dropped, reports, send } = createHarness();
+  send(2n, 6);
+  assert.deepEqual([sending, dropped, reports], [[], [2n], [[2n, term, null]]]);
 });
 
 test("retains the entries that a receiver needs until it has caught up or been silent for 30 s", () => {
   const { sender, sending, send, advance } = createHarness();
-  const needed = (match: number, recentActive = true): number => {
-    const progress = [{ id: 2n, match, recentActive }] as unknown as readonly Progress[];
-    return sender.neededIndex({ ...log, status: () => ({ progress }) as Status });
-  };
+  const needed = (match: number, isActive = true): number => sender.neededIndex(leaderWith(match, isActive));
   assert.equal(needed(0), Infinity);
   send(2n);
   advance(60_000);
@@ -74,8 +88,7 @@ test("retains the entries that a receiver needs until it has caught up or been s
 
 test("retains nothing after a failed transfer, or once the Raft log is truncated past the receiver", () => {
   const { sender, sending, send } = createHarness();
-  const progress = [{ id: 2n, match: 0, recentActive: true }] as unknown as readonly Progress[];
-  const needed = (): number => sender.neededIndex({ ...log, status: () => ({ progress }) as Status });
+  const needed = (): number => sender.neededIndex(leaderWith(0, true));
   send(2n);
   sending[0]!.done(new Error("transfer failed"));
   assert.equal(needed(), Infinity);
@@ -86,14 +99,14 @@ test("retains nothing after a failed transfer, or once the Raft log is truncated
   assert.equal(needed(), Infinity);
 });
 
-test("drops a snapshot beyond 16 in flight, and reports that to Raft after the current Ready", async () => {
+test("drops a snapshot beyond 16 in flight, and reports that to Raft only after the call has returned", async () => {
   const { sending, reports, send } = createHarness();
   for (let to = 1n; to <= 17n; to++) send(to);
   assert.equal(sending.length, 16);
   assert.deepEqual(reports, []);
   await settled();
-  assert.deepEqual(reports, [[17n, false]]);
+  assert.deepEqual(reports, [[17n, term, null]]);
   sending[0]!.done(null);
   send(17n);
-  assert.equal(sending.at(-1)!.to, 17n);
+  assert.equal(sending.at(-1)!.message.to, 17n);
 });

@@ -5,18 +5,18 @@
 import type { Logger } from "../../platform/base/index.js";
 import { memberIdText } from "../../state/membership/index.js";
 import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
-import type { Message, RawNode } from "../../raft/index.js";
+import type { RaftNode, Snapshot, SnapshotMessage } from "../../raft/index.js";
 import type { LogTruncation } from "../disk/log-truncation.js";
 
-/** Maximum number of concurrent snapshot transfers (etcd's maxInFlightMsgSnap). */
+/** Maximum number of concurrent snapshot transfers. */
 const inFlightMax = 16;
-/** Default for `graceMs` (etcd's releaseDelayAfterSnapshot). */
+/** Default for `graceMs`. */
 const defaultGraceMs = 30_000;
 
 /** The store as a file that is ready to be sent. */
 export interface OpenSnapshot {
-  /** Raft's snapshot message, describing exactly the last entry that the file contains. */
-  readonly message: Message;
+  /** Describes exactly the last entry that the file contains. */
+  readonly snapshot: Snapshot;
   readonly bytes: SnapshotBytes;
   readonly size: number;
   /** Releases the file. Called when no more of it will be read. */
@@ -25,10 +25,10 @@ export interface OpenSnapshot {
 
 /** Storage for a member's snapshot files: `SnapshotFiles`, or the simulation's equivalent. */
 export interface MemberSnapshots {
-  /** Opens a snapshot of the current store for the recipient of `message`. */
-  open(message: Message, opened: (snapshot: OpenSnapshot | Error) => void): void;
+  /** Opens a snapshot of the current store in a format that member `to` accepts. `opened` is called later. */
+  open(to: bigint, opened: (snapshot: OpenSnapshot | Error) => void): void;
   /** Stores a received snapshot. Resolves once the complete file is on disk, where the apply thread can find it. */
-  keep(message: Message, bytes: SnapshotBytes): Promise<void>;
+  keep(message: SnapshotMessage, bytes: SnapshotBytes): Promise<void>;
   /** Deletes a stored snapshot that Raft does not need. */
   drop(index: number): Promise<void>;
 }
@@ -38,10 +38,11 @@ const quickAttemptsMax = 5;
 const retryMs = 3000;
 
 interface SnapshotSenderOptions {
+  readonly id: bigint;
   readonly snapshots: Pick<MemberSnapshots, "open">;
   readonly network: Pick<PeerNetwork, "sendSnapshot">;
-  /** Reports to Raft whether the snapshot was delivered to member `id`. */
-  readonly report: (id: bigint, delivered: boolean) => void;
+  /** Reports the outcome of a transfer to Raft. */
+  readonly report: RaftNode["snapshotEnded"];
   /**
    * How long a follower that was sent a snapshot may be silent before the Raft log stops retaining the entries that it
    * needs next.
@@ -74,19 +75,18 @@ export class SnapshotSender {
 
   /**
    * Returns the lowest index after which a follower that is catching up from a snapshot still needs entries, or
-   * Infinity if there is no such follower. Must be called on every tick, because Raft's `recentActive` flag is reset
-   * frequently.
+   * Infinity if there is no such follower. Must be called on every tick.
    */
-  neededIndex(node: Pick<RawNode, "status" | "lastIndex" | "indexBeforeNewest">): number {
+  neededIndex(node: Pick<RaftNode, "progress" | "log">): number {
     const { nowMs, graceMs = defaultGraceMs, truncation } = this.#options;
     if (this.#receivers.size === 0) return Infinity;
-    const { progress } = node.status();
+    const progress = node.progress();
     let needed = Infinity;
     for (const [id, receiver] of this.#receivers) {
       const member = progress.find((each) => each.id === id);
-      if (receiver.isSending || member?.recentActive === true) receiver.lastActiveMs = nowMs();
+      if (receiver.isSending || member?.isActive === true) receiver.lastActiveMs = nowMs();
       const match = member?.match ?? 0;
-      const hasCaughtUp = match >= receiver.index && truncation.isNearEnd(match, node);
+      const hasCaughtUp = match >= receiver.index && truncation.isNearEnd(match, node.log);
       // A non-leader has no Raft progress for any member and may become leader again, so it keeps tracking the
       // followers that it sent snapshots to.
       const isRemoved = member === undefined && progress.length > 0;
@@ -113,47 +113,51 @@ export class SnapshotSender {
     }
   }
 
-  /** Sends the snapshot for a MsgSnap from Raft. */
-  send(message: Message): void {
-    const { snapshots, network, report, logger } = this.#options;
-    const { count = 0, lastMs = 0 } = this.#failures.get(message.to) ?? {};
-    const isTooSoon = count >= quickAttemptsMax && this.#options.nowMs() - lastMs < retryMs;
+  /** Sends the store to a follower, as the leader of `term`. The store must include the entries up to `indexMin`. */
+  send(to: bigint, term: number, indexMin: number): void {
+    const { id, snapshots, network, report, logger, nowMs } = this.#options;
+    const { count = 0, lastMs = 0 } = this.#failures.get(to) ?? {};
+    const isTooSoon = count >= quickAttemptsMax && nowMs() - lastMs < retryMs;
     if (isTooSoon || this.#inFlight >= inFlightMax) {
-      if (!isTooSoon) logger.warn("dropped a snapshot: too many transfers in flight", { to: memberIdText(message.to) });
-      // Deferred because Raft's Ready is still being processed.
-      queueMicrotask(() => report(message.to, false));
+      if (!isTooSoon) logger.warn("dropped a snapshot: too many transfers in flight", { to: memberIdText(to) });
+      // Deferred because Raft is the caller.
+      queueMicrotask(() => report(to, term, null));
       return;
     }
     this.#inFlight++;
-    const receiver = { index: message.snapshot!.index, isSending: true, lastActiveMs: this.#options.nowMs() };
-    this.#receivers.set(message.to, receiver);
-    snapshots.open(message, (snapshot) => {
-      if (snapshot instanceof Error) return this.#finishTransfer(message.to, receiver, snapshot);
-      const fields = {
-        "snapshot-index": snapshot.message.snapshot!.index,
-        "remote-peer-id": memberIdText(message.to),
-        bytes: snapshot.size,
-      };
+    const receiver = { index: indexMin, isSending: true, lastActiveMs: nowMs() };
+    this.#receivers.set(to, receiver);
+    const finish = (result: number | Error): void => this.#finishTransfer(to, term, receiver, result);
+    snapshots.open(to, (file) => {
+      if (file instanceof Error) return finish(file);
+      const { snapshot } = file;
+      if (snapshot.index < indexMin) {
+        file.drop();
+        return finish(new Error(`the store is only at entry ${snapshot.index}, before the requested snapshot`));
+      }
+      const fields = { "snapshot-index": snapshot.index, "remote-peer-id": memberIdText(to), bytes: file.size };
       logger.info("sending database snapshot", fields);
-      network.sendSnapshot(snapshot.message, snapshot.bytes, (error) => {
-        snapshot.drop();
+      network.sendSnapshot({ kind: "snapshot", from: id, to, term, snapshot }, file.bytes, (error) => {
+        file.drop();
         if (error === null) logger.info("sent database snapshot", fields);
-        this.#finishTransfer(message.to, receiver, error);
+        finish(error ?? snapshot.index);
       });
     });
   }
 
-  #finishTransfer(to: bigint, receiver: Receiver, error: Error | null): void {
-    const { report, logger } = this.#options;
+  /** `result` is the index of the delivered snapshot, or the reason for the failure. */
+  #finishTransfer(to: bigint, term: number, receiver: Receiver, result: number | Error): void {
+    const { report, logger, nowMs } = this.#options;
     this.#inFlight--;
     receiver.isSending = false;
-    if (error === null) this.#failures.delete(to);
-    else {
-      this.#failures.set(to, { count: (this.#failures.get(to)?.count ?? 0) + 1, lastMs: this.#options.nowMs() });
-      // Raft will send another one, which may be newer.
-      if (this.#receivers.get(to) === receiver) this.#receivers.delete(to);
-      logger.warn("failed to send database snapshot", { to: memberIdText(to), error: String(error) });
+    if (typeof result === "number") {
+      this.#failures.delete(to);
+      return report(to, term, result);
     }
-    report(to, error === null);
+    this.#failures.set(to, { count: (this.#failures.get(to)?.count ?? 0) + 1, lastMs: nowMs() });
+    // Raft will send another one, which may be newer.
+    if (this.#receivers.get(to) === receiver) this.#receivers.delete(to);
+    logger.warn("failed to send database snapshot", { to: memberIdText(to), error: String(result) });
+    report(to, term, null);
   }
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { RequestField } from "../../proto/index.js";
-import { message, MessageType, type Message } from "../../raft/index.js";
+import { message, ofKind, type MessageKind, type MessageOf } from "../../peer/messages.test-support.js";
 import { MemberCore } from "../member/member-core.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
 import { anonymousCaller } from "../requests/callers.js";
@@ -33,7 +33,7 @@ class Harness extends MemberHarness {
       entries: (...[, , , , canWait]: Parameters<typeof apply.entries>) => this.delays.push(canWait),
       wake: () => this.applyWakes++,
     });
-    network.acknowledgeWhenDurable = ({ index }, token, canCommitWait) =>
+    network.acknowledgeWhenDurable = ({ index, canCommitWait }, token) =>
       this.hasStream && this.handedOver.push({ index, token, canCommitWait }) > 0;
     this.core = new MemberCore(this.dependencies, this.state);
     this.core.start();
@@ -45,20 +45,20 @@ class Harness extends MemberHarness {
     if (!this.isWalQuiet) this.core.onDurable(this.#syncedToken);
   }
 
-  receive(fields: Partial<Message> & { readonly type: MessageType }): void {
-    this.core.receiveAll([message({ to: 1n, from: 2n, term: 2, ...fields })]);
+  receive<K extends MessageKind>(kind: K, fields: Partial<MessageOf<K>> = {}): void {
+    this.core.receiveAll([message(kind, fields)]);
   }
 
   /** Receives one entry from the leader, with the commit index of the entries before it. */
   receiveEntry(field: number = RequestField.Put): void {
     const { lastIndex: index, node } = this.core.raft;
     const entries = [EntryBatch.single({ term: 2, index: index + 1, type: EntryType.Normal, data: requestOf(field) })];
-    this.receive({ type: MessageType.App, index, logTerm: node.termOf(index), entries, commit: index });
+    this.receive("append", { prevIndex: index, prevTerm: node.log.termAt(index), entries, commit: index });
   }
 
   receiveCommit(): void {
     const { lastIndex: index } = this.core.raft;
-    this.receive({ type: MessageType.App, index, logTerm: 2, commit: index });
+    this.receive("append", { prevIndex: index, prevTerm: 2, commit: index });
   }
 
   /** Replicates and commits one entry. Returns whether the commit index and the apply thread were allowed to wait. */
@@ -75,15 +75,15 @@ class Harness extends MemberHarness {
   }
 
   get acknowledgments(): number[] {
-    return this.sent.filter(({ type }) => type === MessageType.AppResp).map(({ index }) => index);
+    return ofKind("acknowledgment", this.sent).map(({ index }) => index);
   }
 }
 
 function startFollower(): Harness {
   const harness = new Harness();
-  harness.receive({ type: MessageType.Heartbeat, commit: 3 });
-  assert.equal(harness.isWalQuiet, false, "a new term is awaited");
+  harness.receive("heartbeat", { commit: 3 });
   harness.sync();
+  harness.core.raft.writes.poll();
   return harness;
 }
 
@@ -114,22 +114,45 @@ test("a follower waits for the sync if it has no stream, or the entry is already
   assert.deepEqual(harness.acknowledgments, [5]);
 });
 
+test("a vote, a rejection and a snapshot wake the main thread when their write completes", () => {
+  const voter = new Harness();
+  voter.receive("voteRequest", { lastIndex: 3, lastTerm: 1 });
+  assert.equal(voter.sent.length, 0);
+  voter.sync();
+  assert.deepEqual(voter.sent, [message("voteResponse", { from: 1n, to: 2n })]);
+
+  const follower = startFollower();
+  follower.receiveEntry();
+  follower.receive("append", { prevIndex: 9, prevTerm: 2 });
+  assert.equal(ofKind("rejection", follower.sent).length, 0);
+  follower.sync();
+  assert.equal(ofKind("rejection", follower.sent).length, 1);
+
+  follower.receive("append", { prevIndex: 4, prevTerm: 2 });
+  follower.receiveEntry();
+  assert.equal(follower.isWalQuiet, true);
+  Object.assign(follower.dependencies.wal, { appendInstall: () => {} });
+  const snapshot = { index: 50, term: 2, confState: follower.state.ready.confState!, data: new Uint8Array(0) };
+  follower.receive("snapshot", { snapshot });
+  assert.equal(follower.isWalQuiet, false);
+});
+
 test("a leader waits for its own sync only once a follower is ahead of it", () => {
   const harness = new Harness();
   harness.core.raft.node.campaign();
   harness.core.raft.pump();
-  harness.receive({ type: MessageType.PreVoteResp });
+  harness.receive("voteResponse", { isPreVote: true });
   harness.sync();
-  harness.receive({ type: MessageType.VoteResp });
+  harness.receive("voteResponse");
   assert.deepEqual([harness.core.isLeader, harness.isWalQuiet], [true, true]);
-  harness.receive({ type: MessageType.AppResp, index: 4 });
+  harness.receive("acknowledgment", { index: 4 });
   assert.deepEqual([harness.core.commitIndex, harness.isWalQuiet], [3, false]);
   harness.sync();
   assert.equal(harness.core.commitIndex, 4);
   harness.propose();
   harness.sync();
   const { lastIndex } = harness.core.raft;
-  harness.receive({ type: MessageType.AppResp, index: lastIndex });
+  harness.receive("acknowledgment", { index: lastIndex });
   assert.equal(harness.core.commitIndex, lastIndex, "the acknowledgment finds the quiet write complete");
 });
 
@@ -139,7 +162,7 @@ test("a tick finds a completed quiet write, and waits for one that is still in f
   harness.sync();
   harness.now += 5000;
   harness.core.tick();
-  assert.equal(harness.core.raft.stalledMs(harness.now), 0);
+  assert.equal(harness.core.raft.writes.stalledMs(harness.now), 0);
   harness.receiveEntry();
   assert.equal(harness.isWalQuiet, true);
   harness.core.tick();
@@ -153,12 +176,12 @@ test("a WAL that works through a long queue of writes is slow, but not stalled",
   harness.core.tick();
   for (const { token } of harness.appends.slice(-20, -1)) {
     harness.now += 200;
-    assert.equal(raft.stalledMs(harness.now), 200);
+    assert.equal(raft.writes.stalledMs(harness.now), 200);
     harness.core.onDurable(token);
   }
-  assert.equal(raft.isWalSlow, true);
+  assert.equal(raft.writes.isSlow, true);
   harness.now += 3000;
-  assert.equal(raft.stalledMs(harness.now), 3000);
+  assert.equal(raft.writes.stalledMs(harness.now), 3000);
 });
 
 test("only puts and transactions that no client waits for are applied late, and at most until the next tick", () => {
@@ -196,16 +219,16 @@ test("each tick retries the messages that are held for a full mailbox, even with
 test("a follower with a stalled WAL reports what it has received, and a gap, in its heartbeat responses", () => {
   const harness = startFollower();
   const report = (): unknown[] => {
-    harness.receive({ type: MessageType.Heartbeat, commit: 3 });
-    const { index, logTerm, reject } = harness.sent.at(-1)!;
-    return [index, logTerm, reject];
+    harness.receive("heartbeat", { commit: 3 });
+    const { receivedIndex, receivedTerm, hasGap } = ofKind("heartbeatResponse", harness.sent).at(-1)!;
+    return [receivedIndex, receivedTerm, hasGap];
   };
   harness.receiveEntry();
   assert.deepEqual(report(), [0, 0, false]);
   harness.now += 30;
   harness.receiveCommit();
   assert.deepEqual(report(), [4, 2, false]);
-  harness.receive({ type: MessageType.App, index: 9, logTerm: 2 });
+  harness.receive("append", { prevIndex: 9, prevTerm: 2 });
   assert.deepEqual(
     [report(), report()],
     [

@@ -13,7 +13,7 @@ import {
   ErrTooManyRequests,
   type EtcdError,
 } from "../../proto/errors/index.js";
-import { none, type RawNode } from "../../raft/index.js";
+import { none, type RaftNode } from "../../raft/index.js";
 import type { ProposalBatch } from "./proposal-builder.js";
 import type { ErrorSink } from "./replies.js";
 import type { Waiters } from "./waiters.js";
@@ -22,7 +22,7 @@ import type { Waiters } from "./waiters.js";
 const leaderlessBytesMax = bufferBytes(64 << 20);
 
 interface ProposalsOptions {
-  readonly node: Pick<RawNode, "lead" | "isTransferring" | "term" | "propose">;
+  readonly node: Pick<RaftNode, "leader" | "transferee" | "term" | "propose">;
   readonly waiters: Waiters;
   readonly replies: Pick<ErrorSink, "error">;
   readonly timeoutMs: number;
@@ -88,7 +88,7 @@ export class Proposals {
   /** Whether there is a leader that accepts proposals. It does not during a leadership transfer. */
   get #hasLeader(): boolean {
     const { node } = this.#options;
-    return node.lead !== none && !node.isTransferring;
+    return node.leader !== none && node.transferee === none;
   }
 
   /** Proposes the held batches if there is a leader now. */
@@ -146,7 +146,7 @@ export class Proposals {
     for (let i = 0; i < proposals.callIds.length; i++) {
       const callId = waiters.resolve(proposals.firstSequence + i);
       if (callId === noWaiterCallId) continue;
-      this.#failCall(callId, result === "uncommittedLimit" ? new ErrTooManyRequests() : new ErrProposalDropped());
+      this.#failCall(callId, result === "overloaded" ? new ErrTooManyRequests() : new ErrProposalDropped());
     }
   }
 

@@ -25,7 +25,7 @@ function createHarness(timeoutMs = 7000, firstContext = 0) {
     released.push({ index, calls });
   };
   const queue = new ReadIndexQueue({
-    node: { readIndex: (context) => void requested.push(decodeReadContext(context)) },
+    node: { read: (context) => void requested.push(decodeReadContext(context)) },
     calls: { send },
     replies: { error: (callId) => void timedOut.push(callId) },
     timeoutMs,

@@ -9,7 +9,7 @@
 import { bufferBytes } from "../../platform/base/index.js";
 import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { CallBatchReader, RecordBuffer } from "../../platform/native/index.js";
-import { encodeReadContext, type RawNode } from "../../raft/index.js";
+import { encodeReadContext, type RaftNode } from "../../raft/index.js";
 import type { ApplyCalls } from "./apply-calls.js";
 import type { ErrorSink } from "./replies.js";
 
@@ -43,10 +43,10 @@ class Group extends RecordBuffer {
 
 interface ReadIndexQueueOptions {
   /**
-   * The Raft node. The result of its `readIndex` arrives through `ReadIndexQueue.confirmed`, with the same request
+   * The Raft node. The result of its `read` arrives through `ReadIndexQueue.confirmed`, with the same request
    * context.
    */
-  readonly node: Pick<RawNode, "readIndex">;
+  readonly node: Pick<RaftNode, "read">;
   /** Sends reads to the apply thread once a quorum has confirmed their ReadIndex. */
   readonly calls: Pick<ApplyCalls, "send">;
   readonly replies: Pick<ErrorSink, "error">;
@@ -160,7 +160,7 @@ export class ReadIndexQueue {
 
   #sendReadIndex(nowMs: number): void {
     this.#lastSentMs = nowMs;
-    this.#options.node.readIndex(encodeReadContext(++this.#context));
+    this.#options.node.read(encodeReadContext(++this.#context));
   }
 
   #timeOut(nowMs: number): void {

@@ -1,7 +1,7 @@
 /**
  * The entry point for a member's requests. Routes them to the Raft log or the apply thread.
  *
- * Writes: `propose` adds a request to the current wake-up's batch, and `flush` proposes the batch to Raft. The Ready
+ * Writes: `propose` adds a request to the current wake-up's batch, and `flush` proposes the batch to Raft. The Raft
  * loop writes it to the WAL and, once it is durable and committed, passes it to the apply thread, which responds to the
  * callers.
  *

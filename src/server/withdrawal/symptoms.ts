@@ -92,7 +92,7 @@ export class Symptoms {
     this.#clockMs += tickMs;
     this.#leader.tick(tickMs, this.#leaderMessages, !raft.isLeader);
     this.#read.tick(tickMs, requests.reads.confirmedCount, requests.reads.isWaiting);
-    this.#wal.tick(tickMs, raft.durableToken, !raft.allDurable);
+    this.#wal.tick(tickMs, raft.writes.durableToken, raft.writes.inFlight > 0);
     this.#database.tick(tickMs, flushedIndex, raft.commitIndex > flushedIndex);
     this.#space.tick(tickMs, 0, disk?.isLow === true);
     this.#tickLag(tickMs);
@@ -151,11 +151,11 @@ export class Symptoms {
    */
   #tickSlowDisk(tickMs: number): void {
     const { raft } = this.#options;
-    const committed = raft.commitIndex - raft.node.stableIndex;
+    const committed = raft.commitIndex - raft.node.durableIndex;
     const isSlower = committed > 3 * (raft.lastIndex - raft.commitIndex);
     // An idle WAL shows nothing new, so the verdict fades slowly.
-    const change = raft.allDurable ? -tickMs / 10 : isSlower ? tickMs : -tickMs;
+    const change = raft.writes.inFlight === 0 ? -tickMs / 10 : isSlower ? tickMs : -tickMs;
     const limitMs = (periods.slowDisk + 1) * this.#periodMs;
-    this.#slowDiskMs = raft.isWalSlow ? Math.min(limitMs, Math.max(0, this.#slowDiskMs + change)) : 0;
+    this.#slowDiskMs = raft.writes.isSlow ? Math.min(limitMs, Math.max(0, this.#slowDiskMs + change)) : 0;
   }
 }

@@ -49,8 +49,8 @@ class Members {
     const nowMs = (): number => this.now;
     const leader = (): number => this.leader;
     const node = {
-      status: () => ({ progress: voters.map(({ id }) => ({ id, match: 1 })) }),
-      transferLeader: (id: bigint) => (this.leader = Number(id)),
+      progress: () => voters.map(({ id }) => ({ id, match: 1 })),
+      transferLeadership: (id: bigint) => (this.leader = Number(id)),
     };
     this.symptoms = voters.map(() => ({ condition: sound, isWalSlow: false }));
     this.all = voters.map((self, i) => {

@@ -224,12 +224,12 @@ export class Withdrawal {
     const acceptsSlow = reason === "drained" || reason === "disk-full" || hasWithdrawn(this.#health);
     const isEligible = (peer: PeerStatus): boolean =>
       this.#isWorking(peer) && (acceptsSlow || peer.health === "healthy");
-    const peers = raft.node.status().progress.toSorted((a, b) => b.match - a.match);
+    const peers = raft.node.progress().toSorted((a, b) => b.match - a.match);
     const successor = peers.find(({ id }) => isEligible(survey.statusOf(id)));
     if (successor === undefined) return;
     this.#transferMs = nowMs();
     logger.warn("transferring leadership to a healthier member", { reason, to: memberIdText(successor.id) });
-    raft.node.transferLeader(successor.id);
+    raft.node.transferLeadership(successor.id);
     requests.flush();
   }
 }

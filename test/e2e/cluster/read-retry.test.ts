@@ -5,9 +5,10 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { HttpNetwork } from "../../../src/peer/index.js";
-import { EntryBatch, EntryType, silentLogger } from "../../../src/platform/base/index.js";
+import { message } from "../../../src/peer/messages.test-support.js";
+import { silentLogger } from "../../../src/platform/base/index.js";
 import { Registry } from "../../../src/platform/metrics/index.js";
-import { lastIndexOf, message, MessageType, type Message } from "../../../src/raft/index.js";
+import { lastIndexOf, type HeartbeatResponse, type Message } from "../../../src/raft/index.js";
 import { ReadIndexQueue } from "../../../src/server/index.js";
 import { parseMembers } from "../../../src/state/membership/index.js";
 import { etcdBinaries, freePorts, Member, previousEtcdVersion, temporaryDir, until } from "../../support/index.js";
@@ -23,7 +24,7 @@ class ScriptedFollower {
     logger: silentLogger,
     registry: new Registry(),
   });
-  readonly held: Message[] = [];
+  readonly held: HeartbeatResponse[] = [];
   /** Contexts of the reads that the leader has confirmed. */
   readonly confirmed: string[] = [];
   #route = { from: 0n, to: 0n };
@@ -48,27 +49,28 @@ class ScriptedFollower {
     this.network.setMembers([leader]);
   }
 
+  send(sent: Message): void {
+    this.network.send(sent);
+    this.network.flush();
+  }
+
   #receive(received: Message): void {
-    const { type, term, context, entries } = received;
-    const respond = (fields: Pick<Message, "type"> & Partial<Message>): void =>
-      this.network.send([message({ ...this.#route, term, ...fields })]);
-    if (type === MessageType.PreVote) respond({ type: MessageType.PreVoteResp });
-    if (type === MessageType.Vote) respond({ type: MessageType.VoteResp });
-    if (type === MessageType.App) respond({ type: MessageType.AppResp, index: lastIndexOf(received) });
-    if (type === MessageType.ReadIndexResp) this.confirmed.push(entries[0]!.bytes.join());
-    if (type !== MessageType.Heartbeat) return;
-    respond({ type: MessageType.HeartbeatResp });
-    if (context !== null)
-      this.held.push(
-        message({ ...this.#route, type: MessageType.HeartbeatResp, term, context: Uint8Array.from(context) }),
-      );
+    if (!("term" in received)) return;
+    const reply = { ...this.#route, term: received.term };
+    if (received.kind === "voteRequest")
+      this.send(message("voteResponse", { ...reply, isPreVote: received.isPreVote }));
+    if (received.kind === "append") this.send(message("acknowledgment", { ...reply, index: lastIndexOf(received) }));
+    if (received.kind === "readResponse") this.confirmed.push(received.context.join());
+    if (received.kind !== "heartbeat") return;
+    const response = message("heartbeatResponse", reply);
+    this.send(response);
+    if (received.context !== null) this.held.push({ ...response, context: Uint8Array.from(received.context) });
   }
 
   /** Requests a read, and returns the heartbeat response that would confirm it. */
   async read(data: Uint8Array): Promise<Message> {
     this.held.length = 0;
-    const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data })];
-    this.network.send([message({ ...this.#route, type: MessageType.ReadIndex, entries })]);
+    this.send(message("readRequest", { ...this.#route, context: data }));
     const find = (): Message | undefined => this.held.find(({ context }) => context!.join() === data.join());
     await until(() => find() !== undefined, "the leader sends a heartbeat for the read");
     return find()!;
@@ -104,10 +106,10 @@ async function confirmsWithoutQuorum(
 ): Promise<boolean> {
   const [victim, barrier] = [Uint8Array.of(...first, 1), Uint8Array.of(...first, 2)];
   const response = await follower.read(first);
-  follower.network.send([response]);
+  follower.send(response);
   await follower.read(victim);
   await follower.read(retry);
-  follower.network.send([response]);
+  follower.send(response);
   await follower.read(barrier);
   return follower.confirmed.includes(victim.join());
 }
@@ -118,7 +120,7 @@ test("a delayed ReadIndex retry does not make an etcd 3.6 leader confirm other r
   const follower = await startLeader(t, cache.binaries.etcd);
   const contexts: Uint8Array[] = [];
   const queue = new ReadIndexQueue({
-    node: { readIndex: (context) => void contexts.push(context) },
+    node: { read: (context) => void contexts.push(context) },
     calls: { send: () => {} },
     replies: { error: () => {} },
     timeoutMs: 7000,

@@ -92,7 +92,7 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
     assert.equal(digest.digest("hex"), node.hashes![0].content);
     assert.equal(index.match(/uws_\w+\.node/g)!.length, 1, "only one binary of uWebSockets.js is included");
 
-    assert.match(readFileSync(join(unpacked, "NOTICE"), "utf8"), /^go\.etcd\.io\/raft /m);
+    assert.match(readFileSync(join(unpacked, "NOTICE"), "utf8"), /^etcd \(https:/m);
     const licenses = readFileSync(join(unpacked, "THIRD-PARTY-LICENSES.txt"), "utf8");
     for (const name of [
       "lmdb",

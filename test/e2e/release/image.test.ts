@@ -96,7 +96,7 @@ describe("the image", { skip: sandboxSkip() }, () => {
     const read = (path: string): string => readFileSync(join(image.directory, "rootfs", path), "utf8");
     assert.ok(read("etc/ssl/certs/ca-certificates.crt").match(/^-----BEGIN CERTIFICATE-----$/gm)!.length > 100);
     assert.match(read("usr/share/doc/etcd-ts/sbom.cdx.json"), /"pkg:deb\/debian\/libc6@/);
-    assert.match(read("usr/share/doc/etcd-ts/NOTICE"), /^go\.etcd\.io\/raft /m);
+    assert.match(read("usr/share/doc/etcd-ts/NOTICE"), /^etcd \(https:/m);
     assert.match(read("usr/share/doc/etcd-ts/THIRD-PARTY-LICENSES.txt"), /^busybox /m);
   });
 });
