@@ -2,7 +2,7 @@
 import { ErrContextCanceled, ErrFutureRevision, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { EventType, type ResponseHeader } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
-import { deleteIfCreatedAt, type KeyRange } from "./requests.js";
+import { deleteIfCreatedAt, deleteIfWaiting, type KeyRange } from "./requests.js";
 import { awaitTurn } from "./wait.js";
 
 const defaultLeaseSeconds = 60;
@@ -21,30 +21,30 @@ export async function resolveLease(client: ConcurrencyClient, lease: bigint): Pr
 
 export class Contender {
   readonly #client: ConcurrencyClient;
+  readonly #queue: KeyRange;
   readonly #key: Uint8Array;
   readonly #revision: number;
 
   /** `revision` is the create revision of `key`. */
-  constructor(client: ConcurrencyClient, key: Uint8Array, revision: number) {
+  constructor(client: ConcurrencyClient, queue: KeyRange, key: Uint8Array, revision: number) {
     this.#client = client;
+    this.#queue = queue;
     this.#key = key;
     this.#revision = revision;
   }
 
   /**
-   * Waits until this key is the oldest in `queue`, and returns the header of the read that showed it. Throws `ErrLost`
+   * Waits until this key is the oldest in the queue, and returns the header of the read that showed it. Throws `ErrLost`
    * if the key has been deleted.
    */
-  async untilFirst(queue: KeyRange, ErrLost: new () => EtcdError): Promise<ResponseHeader | undefined> {
+  async untilFirst(ErrLost: new () => EtcdError): Promise<ResponseHeader | undefined> {
     const { outcome, header } = await awaitTurn({
       key: this.#key,
       revision: this.#revision,
-      conflicts: [queue],
+      conflicts: [this.#queue],
       read: async (request) => {
-        const response = await this.#client.txn(request, { isRepeatable: true });
-        // Only watches notice a cancellation, and there may be no further one.
         if (this.#client.isCanceled) throw new ErrContextCanceled();
-        return response;
+        return await this.#client.txn(request, { isRepeatable: true });
       },
       untilDeleted: (key, revision) => this.#untilDeleted(key, revision),
     });
@@ -52,10 +52,16 @@ export class Contender {
     return header;
   }
 
-  /** Deletes the key after a failure, unless a later call has created it again. */
+  /**
+   * Deletes the key after a failure, unless a later call has created it again. A canceled call also keeps a key that has
+   * become the oldest, because the caller may have retried with the same lease and been told that it is the holder.
+   */
   async abandon(): Promise<void> {
+    const request = this.#client.isCanceled
+      ? deleteIfWaiting(this.#revision, this.#key, this.#queue)
+      : deleteIfCreatedAt(this.#revision, this.#key);
     // The caller reports the first failure. If this fails too, the key goes when its lease ends.
-    await this.#client.txn(deleteIfCreatedAt(this.#revision, this.#key)).catch(() => {});
+    await this.#client.txn(request).catch(() => {});
   }
 
   async #untilDeleted(key: Uint8Array, revision: number): Promise<void> {

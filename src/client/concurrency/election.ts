@@ -45,7 +45,7 @@ export async function campaign(client: ConcurrencyClient, request: CampaignReque
   const key = contenderKey(name, lease);
   const joined = await client.txn(createIfAbsent({ key, value, lease }));
   const rev = createRevisionOf(joined);
-  const contender = new Contender(client, key, rev);
+  const contender = new Contender(client, contendersOf(name), key, rev);
   const earlier = rangesOf(joined)[0]?.kvs[0];
   if (earlier !== undefined && Buffer.compare(earlier.value, value) !== 0) {
     const { succeeded } = await client.txn(putIfCreatedAt(rev, { key, value, lease })).catch(async (error: unknown) => {
@@ -55,7 +55,7 @@ export async function campaign(client: ConcurrencyClient, request: CampaignReque
     if (!succeeded) throw new ErrElectionNotLeader();
   }
   try {
-    await contender.untilFirst(contendersOf(name), ErrElectionSessionExpired);
+    await contender.untilFirst(ErrElectionSessionExpired);
   } catch (error) {
     // After any other failure, the candidate keeps its place for a repeated call.
     if (client.isCanceled) await contender.abandon();

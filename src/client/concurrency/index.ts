@@ -8,7 +8,8 @@
  *
  * Thread: the caller's; in the server, the HTTP thread.
  * Invariants: all I/O goes through the client or the functions that are passed in. A contender that cancels while
- * waiting leaves no key behind. Errors are EtcdErrors with etcd's code and message.
+ * another is ahead of it leaves no key behind. A canceled call never deletes the holder's key.
+ * Errors are EtcdErrors with etcd's code and message.
  */
 export type { ConcurrencyClient } from "./client.js";
 export { WatchEndedError } from "./contender.js";

@@ -15,9 +15,9 @@ export async function lock(client: ConcurrencyClient, request: LockRequest): Pro
   const revision = createRevisionOf(joined);
   // The key stays even if the caller has canceled: another call with this lease may have been told that it is the holder.
   if (rangesOf(joined).at(-1)?.kvs[0]?.createRevision === revision) return { header: joined.header, key };
-  const contender = new Contender(client, key, revision);
+  const contender = new Contender(client, queue, key, revision);
   try {
-    return { header: await contender.untilFirst(queue, ErrMutexSessionExpired), key };
+    return { header: await contender.untilFirst(ErrMutexSessionExpired), key };
   } catch (error) {
     // After a withdrawal the caller retries on another member, and a late deletion would release the lock it gets there.
     if (!(error instanceof ErrWithdrawn || error instanceof ErrMutexSessionExpired)) await contender.abandon();

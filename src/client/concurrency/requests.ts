@@ -1,6 +1,15 @@
 /** Builds the KV requests for locks and elections. Their keys and conditions are shared with clientv3. */
 import { prefixEnd } from "../../platform/base/index.js";
-import { createdAt, deleteOp, putOp, rangeOp, rangesOf, SortOrder, SortTarget } from "../../proto/index.js";
+import {
+  CompareResult,
+  createdAt,
+  deleteOp,
+  putOp,
+  rangeOp,
+  rangesOf,
+  SortOrder,
+  SortTarget,
+} from "../../proto/index.js";
 import type { PutRequestInit, RangeRequestInit, TxnRequestInit, TxnResponse } from "../../proto/index.js";
 
 /** Upper bound on the overhead of a range or watch request: tags, lengths and the prefix's slashes. */
@@ -65,4 +74,14 @@ export function putIfCreatedAt(revision: number, put: Put): TxnRequestInit {
 /** Deletes the key if it is still the one created at `revision`. */
 export function deleteIfCreatedAt(revision: number, key: Uint8Array): TxnRequestInit {
   return { compare: [createdAt(key, revision)], success: [deleteOp({ key })] };
+}
+
+/** Deletes the key if it is still the one created at `revision`, and `queue` contains an older key. */
+export function deleteIfWaiting(revision: number, key: Uint8Array, queue: KeyRange): TxnRequestInit {
+  // A comparison over a range holds if it holds for every key.
+  const noneIsOlder = { ...createdAt(key, revision - 1), ...queue, result: CompareResult.GREATER };
+  return {
+    compare: [noneIsOlder],
+    failure: [{ request: { case: "requestTxn", value: deleteIfCreatedAt(revision, key) } }],
+  };
 }

@@ -13,6 +13,7 @@ import {
   ErrWithdrawn,
 } from "../../proto/errors/index.js";
 import {
+  CompareResult,
   EventType,
   newKeyValue,
   newLeaseGrantResponse,
@@ -92,17 +93,28 @@ class Store implements ConcurrencyClient {
     return { header: this.#header, deleted: 0, prevKvs: [] };
   }
 
-  async txn({ compare = [], success, failure }: Proto.TxnRequestInit): Promise<Proto.TxnResponse> {
+  async txn(request: Proto.TxnRequestInit): Promise<Proto.TxnResponse> {
     this.beforeTxn(++this.transactions);
-    const succeeded = compare.every(
-      ({ key, targetUnion }) => (this.kvs.get(text(key))?.createRevision ?? 0) === targetUnion?.value,
+    return this.#txn(request);
+  }
+
+  #holds(compare: Proto.CompareInit): boolean {
+    const revisions = [...this.kvs.values()].filter((kv) => covers(compare, kv)).map((kv) => kv.createRevision);
+    const operand = Number(compare.targetUnion?.value);
+    return (revisions.length > 0 ? revisions : [0]).every((revision) =>
+      compare.result === CompareResult.GREATER ? revision > operand : revision === operand,
     );
+  }
+
+  #txn({ compare = [], success, failure }: Proto.TxnRequestInit): Proto.TxnResponse {
+    const succeeded = compare.every((condition) => this.#holds(condition));
     const responses = ((succeeded ? success : failure) ?? []).map(({ request }): Proto.ResponseOp => {
       if (request?.case === "requestRange")
         return { response: { case: "responseRange", value: this.#range(request.value) } };
       if (request?.case === "requestPut")
         this.put(text(request.value.key), text(request.value.value), request.value.lease);
       if (request?.case === "requestDeleteRange") this.delete(text(request.value.key));
+      if (request?.case === "requestTxn") this.#txn(request.value);
       return { response: undefined };
     });
     return { header: this.#header, succeeded, responses };
@@ -240,15 +252,37 @@ for (const [title, call] of Object.entries(calls)) {
     assert.deepEqual(store.keys, ["a/1"]);
   });
 
-  test(`${title} deletes its key if the caller cancels just as its turn comes`, async () => {
+  test(`${title} keeps its key if the caller cancels during the read that shows its turn`, async () => {
     const store = storeWith("a/1");
     store.beforeTxn = (count) => {
       if (count !== 2) return;
       store.delete("a/1");
       store.cancel();
     };
-    await assert.rejects(call(store), ErrContextCanceled);
-    assert.deepEqual(store.keys, []);
+    await call(store);
+    assert.deepEqual(store.keys, ["a/7"]);
+  });
+
+  test(`${title} keeps a key that becomes the oldest before the cleanup of a canceled call`, async () => {
+    const store = storeWith("a/1");
+    const waiting = call(store);
+    await settle();
+    store.put("a/8");
+    store.beforeTxn = () => store.delete("a/1");
+    store.cancel();
+    await assert.rejects(waiting, ErrContextCanceled);
+    assert.deepEqual([store.keys, store.transactions], [["a/7", "a/8"], 3]);
+  });
+
+  test(`${title} leaves a new key of the same name alone if the caller cancels`, async () => {
+    const store = storeWith("a/1");
+    const waiting = call(store);
+    await settle();
+    store.delete("a/7");
+    store.put("a/7");
+    store.cancel();
+    await assert.rejects(waiting, ErrContextCanceled);
+    assert.deepEqual(store.keys, ["a/1", "a/7"]);
   });
 
   test(`${title} reports the first error if the cleanup fails too`, async () => {
@@ -283,11 +317,12 @@ for (const [title, call] of Object.entries(calls)) {
   });
 }
 
-test("a candidate that has canceled does not fill a vacancy", async () => {
-  const store = storeWith();
-  store.cancel();
-  await assert.rejects(calls.Campaign(store), ErrContextCanceled);
-  assert.deepEqual(store.keys, []);
+test("a canceled campaign keeps the leader's key, which a retry may hold", async () => {
+  for (const store of [storeWith(), storeWith("a/7")]) {
+    store.cancel();
+    await assert.rejects(calls.Campaign(store), ErrContextCanceled);
+    assert.deepEqual(store.keys, ["a/7"]);
+  }
 });
 
 test("a repeated campaign keeps its place, and writes only a new value, before it waits", async () => {
