@@ -74,7 +74,7 @@ function describe({ header, created, canceled, compactRevision, events }: WatchR
 
 interface Client {
   readonly seen: string[];
-  /** The upstream watch that was opened for this client. */
+  /** The upstream watch that was opened last when this client was added. */
   readonly upstream: Upstream;
   readonly remove: () => void;
 }
@@ -85,8 +85,7 @@ const watches = new MergedWatches((request) => (opened = new Upstream(request)),
 const savedWatches = (): number =>
   Number(/^etcd_grpc_proxy_watchers_coalescing_total (.*)$/m.exec(registry.text())![1]);
 
-/** Adds a watcher, whose creation the cluster confirms at `revision`. */
-async function watch(revision: number, request: Partial<WatchCreateRequest> = {}, token?: string): Promise<Client> {
+function add(request: Partial<WatchCreateRequest> = {}, token?: string): Client {
   const seen: string[] = [];
   const id = BigInt(clients.length + 1);
   const owner = {
@@ -97,6 +96,12 @@ async function watch(revision: number, request: Partial<WatchCreateRequest> = {}
   const remove = watches.add(watcher, { token, needsLeader: false });
   const client = { seen, remove, upstream: opened };
   clients.push(client);
+  return client;
+}
+
+/** Adds a watcher, whose creation the cluster confirms at `revision`. */
+async function watch(revision: number, request: Partial<WatchCreateRequest> = {}, token?: string): Promise<Client> {
+  const client = add(request, token);
   await client.upstream.send(revision, { created: true });
   return client;
 }
@@ -175,4 +180,59 @@ test("a compaction or a failure ends all watchers of the upstream watch, and lat
   for (const { seen } of compacted) assert.deepEqual(seen, ["created 5", "canceled 8"]);
   for (const { seen } of failed) assert.deepEqual(seen, ["created 9", "Error: lost"]);
   assert.equal((await watch(9)).upstream.isCanceled, false);
+});
+
+for (const startRevision of [0, 6]) {
+  test(`a burst of watchers with start revision ${startRevision} opens one upstream watch`, async () => {
+    const [first, ...others] = [add({ startRevision }), add({ startRevision }), add({ startRevision })];
+    assert.deepEqual([others.map(({ upstream }) => upstream === first.upstream), savedWatches()], [[true, true], 2]);
+    first.remove();
+    await first.upstream.send(5, { created: true });
+    await first.upstream.send(7, changes(6, 7));
+    for (const { seen } of others) assert.deepEqual(seen, ["created 5", "k6 k7"]);
+    assert.deepEqual(first.seen, []);
+  });
+}
+
+test("a watcher joins no unconfirmed upstream watch that differs or has been canceled", () => {
+  add().remove();
+  add();
+  add({ startRevision: 2 });
+  add({ rangeEnd: Buffer.from("l") });
+  add({}, "token");
+  assert.equal(new Set(clients.map(({ upstream }) => upstream)).size, 5);
+});
+
+test("a rejected creation reaches every watcher of a burst, and a later one starts again", async () => {
+  const burst = [add(), add()];
+  await burst[0]!.upstream.send(5, { created: true, canceled: true });
+  for (const { seen } of burst) assert.deepEqual(seen, ["canceled 0"]);
+  assert.deepEqual((await watch(5)).seen, ["created 5"]);
+});
+
+test("watchers that resume a quiet key at the same old revision share an upstream watch", async () => {
+  const first = await watch(9, { startRevision: 2 });
+  const second = await watch(10, { startRevision: 2 });
+  assert.deepEqual([second.upstream.isCanceled, savedWatches()], [true, 1]);
+  await first.upstream.send(11, changes(11));
+  assert.deepEqual([first.seen, second.seen].flat(), ["created 9", "k11", "created 10", "k11"]);
+});
+
+test("upstream watches merge where they meet in the history, and not at a revision that one has left", async () => {
+  const first = await watch(9, { startRevision: 2 });
+  await first.upstream.send(9, changes(2, 3));
+  const second = await watch(9, { startRevision: 2 });
+  assert.equal(savedWatches(), 0);
+  await second.upstream.send(9, changes(2, 3));
+  assert.equal(savedWatches(), 1);
+  await first.upstream.send(9, changes(4));
+  for (const { seen } of [first, second]) assert.deepEqual(seen, ["created 9", "k2 k3", "k4"]);
+});
+
+test("an upstream watch that is up to date takes the watchers of one at the same revision", async () => {
+  const resumed = await watch(9, { startRevision: 6 });
+  const current = await watch(5);
+  assert.deepEqual([resumed.upstream.isCanceled, savedWatches()], [true, 1]);
+  await current.upstream.send(9, changes(6));
+  assert.deepEqual([resumed.seen, current.seen].flat(), ["created 9", "k6", "created 5", "k6"]);
 });

@@ -1,7 +1,7 @@
 /**
- * Serves many clients' watches from few upstream watches, called feeds. Each watcher starts on a feed of its own, so the
- * cluster authorizes it, dates its creation and sends its history. It moves to the topic's shared feed as soon as that
- * loses no event.
+ * Serves many clients' watches from few upstream watches, called feeds. Each watcher starts on a feed that the cluster has
+ * yet to confirm, so the cluster authorizes it, dates its creation and sends its history. Feeds are merged when they are
+ * at the same revision, and into the topic's shared feed as soon as that loses no event.
  * Invariants: an open feed has at least one watcher, and has yet to send every event that its watchers still need.
  */
 import type { Watch } from "../../../client/index.js";
@@ -29,12 +29,20 @@ interface Feed {
   readonly watchers: Set<ClientWatcher>;
   /** All earlier events have reached the watchers. The watch's own value is ahead while a response is being yielded. */
   nextRevision: number;
+  /** Whether the watchers have received the response that confirms the creation. */
+  isConfirmed: boolean;
+}
+
+/** Returns a key that is equal for feeds that have the same responses left to send. */
+function positionOf({ topic, nextRevision, isConfirmed }: Omit<Feed, "watch" | "watchers">): string {
+  return `${isConfirmed} ${nextRevision} ${topic}`;
 }
 
 export class MergedWatches {
   readonly #open: OpenWatch;
   readonly #namespace: Namespace | null;
   readonly #feedOf = new Map<ClientWatcher, Feed>();
+  readonly #feedsByPosition = new Map<string, Feed>();
   /** The feed that watchers move to, by topic. It has no history left to read. */
   readonly #sharedFeeds = new Map<string, Feed>();
   readonly #savedWatches = registry.gauge("etcd_grpc_proxy_watchers_coalescing_total");
@@ -51,15 +59,20 @@ export class MergedWatches {
     const span = this.#namespace?.addPrefix(request) ?? request;
     const [key, rangeEnd] = [Buffer.from(span.key), Buffer.from(span.rangeEnd)];
     const { startRevision } = request;
-    const feed = {
-      topic: JSON.stringify([key.toString("hex"), rangeEnd.toString("hex"), token, needsLeader]),
+    const topic = JSON.stringify([key.toString("hex"), rangeEnd.toString("hex"), token, needsLeader]);
+    const start = { topic, nextRevision: startRevision, isConfirmed: false };
+    // Without a start revision, the watcher gets the feed's creation revision and every event after it. The feed was
+    // requested first, so it omits no event that a watch of the watcher's own would be sure to get.
+    let feed = this.#feedsByPosition.get(positionOf(start));
+    if (feed === undefined) {
       // The feed may later serve watchers with any options.
-      watch: this.#open({ key, rangeEnd, startRevision, prevKv: true, progressNotify: true }, { token, needsLeader }),
-      watchers: new Set([watcher]),
-      nextRevision: startRevision,
-    };
+      const upstream = { key, rangeEnd, startRevision, prevKv: true, progressNotify: true };
+      feed = { ...start, watch: this.#open(upstream, { token, needsLeader }), watchers: new Set() };
+      this.#feedsByPosition.set(positionOf(feed), feed);
+      void this.#run(feed);
+    } else this.#savedWatches.inc();
+    feed.watchers.add(watcher);
     this.#feedOf.set(watcher, feed);
-    void this.#run(feed);
     return () => this.#remove(watcher);
   }
 
@@ -70,6 +83,8 @@ export class MergedWatches {
         if (watchers.size === 0) break;
         for (const { kv, prevKv } of response.events) for (const pair of [kv, prevKv]) this.#namespace?.strip(pair);
         this.#savedResponses.inc(watchers.size - 1);
+        this.#leavePosition(feed);
+        feed.isConfirmed = true;
         feed.nextRevision = watch.nextRevision;
         for (const watcher of watchers) watcher.deliver(response, feed.nextRevision);
         // Close at once, or a watcher could join the feed before the loop ends.
@@ -86,15 +101,24 @@ export class MergedWatches {
     for (const watcher of watchers) this.#remove(watcher);
   }
 
-  /** Merges a feed with the shared one if possible. The feed at the earlier revision survives, so no event is lost. */
+  /**
+   * Merges a feed with the shared one and with one at the same position, if possible. The surviving feed is never at a
+   * later revision, so no event is lost.
+   */
   #share(feed: Feed, isUpToDate: boolean): void {
     const shared = this.#sharedFeeds.get(feed.topic);
-    if (shared === feed) return;
-    if (shared !== undefined && shared.nextRevision <= feed.nextRevision) this.#merge({ from: feed, into: shared });
-    else if (isUpToDate) {
+    const position = positionOf(feed);
+    const twin = this.#feedsByPosition.get(position);
+    if (shared !== undefined && shared !== feed && shared.nextRevision <= feed.nextRevision)
+      return this.#merge({ from: feed, into: shared });
+    if (isUpToDate || shared === feed) {
       this.#sharedFeeds.set(feed.topic, feed);
-      if (shared !== undefined) this.#merge({ from: shared, into: feed });
+      for (const from of [shared, twin]) if (from !== undefined && from !== feed) this.#merge({ from, into: feed });
+    } else if (twin !== undefined) {
+      // The twin got here first. If it gave way, a series of new watchers could keep restarting the read of history.
+      return this.#merge({ from: feed, into: twin });
     }
+    this.#feedsByPosition.set(position, feed);
   }
 
   #merge({ from, into }: { readonly from: Feed; readonly into: Feed }): void {
@@ -103,7 +127,7 @@ export class MergedWatches {
       this.#feedOf.set(watcher, into);
     }
     from.watchers.clear();
-    from.watch.cancel();
+    this.#retire(from);
     this.#savedWatches.inc();
   }
 
@@ -112,8 +136,19 @@ export class MergedWatches {
     if (feed === undefined) return;
     this.#feedOf.delete(watcher);
     feed.watchers.delete(watcher);
-    if (feed.watchers.size > 0) return this.#savedWatches.dec();
+    if (feed.watchers.size > 0) this.#savedWatches.dec();
+    else this.#retire(feed);
+  }
+
+  #leavePosition(feed: Feed): void {
+    const position = positionOf(feed);
+    if (this.#feedsByPosition.get(position) === feed) this.#feedsByPosition.delete(position);
+  }
+
+  /** Cancels and forgets a feed that has no watchers left. */
+  #retire(feed: Feed): void {
     feed.watch.cancel();
+    this.#leavePosition(feed);
     if (this.#sharedFeeds.get(feed.topic) === feed) this.#sharedFeeds.delete(feed.topic);
   }
 }
