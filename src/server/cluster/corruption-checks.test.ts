@@ -282,26 +282,16 @@ test("periodic: logs every finding", async () => {
   ]);
 });
 
-test("compactions: logs why a compaction is inconclusive, and which one is confirmed", async () => {
+test("compactions: logs the peers that give no hash, and the compaction that is confirmed", async () => {
   const harness = new Harness([
     (revision) => (revision === 8 ? peer({ compactRevision: 4 }) : matching(revision)),
     (revision) => (revision === 8 ? null : matching(revision)),
   ]);
   harness.kept = kept(4, 6, 8);
   await harness.subject.compactions();
-  const skipped = (id: string, reason: string): unknown => {
-    return ["warn", "Skipped peer's hash", { "number-of-peers": 2, "leader-id": "1", "peer-id": id, reason }];
-  };
   assert.deepEqual(harness.output, [
     ["info", "starting compact hash check", { ...local, timeout: "7s" }],
     failedRequest(3, 8, "no response"),
-    skipped("2", "the peer's CompactRevision 4 doesn't match leader's CompactRevision 6"),
-    skipped("3", "no response"),
-    [
-      "warn",
-      "skipped revision in compaction hash check; was not able to check all peers",
-      { "number-of-peers-checked": 0, "number-of-peers": 2, revision: 8, compactRevision: 6 },
-    ],
     [
       "info",
       "successfully checked hash on whole cluster",

@@ -61,6 +61,15 @@ interface Finding {
   readonly fields: LogFields;
 }
 
+/** What the members' hashes of one compaction show. It is inconclusive if it is not confirmed and names no member. */
+interface CompactionVerdict {
+  /** Whether there are peers, and all of them have the leader's hash. */
+  readonly isConfirmed: boolean;
+  /** The members that get an alarm. ID 0 stands for a mismatch in which no hash has a majority. */
+  readonly corruptIds: readonly bigint[];
+  readonly lines: readonly { readonly level: "info" | "error"; readonly message: string; readonly fields: LogFields }[];
+}
+
 /** The errors of a peer that the initial check explains with a warning. */
 const errorWarnings = [
   [ErrFutureRevision, "cannot fetch hash from slow remote peer"],
@@ -154,70 +163,19 @@ export class CorruptionChecks {
   /** Runs the compaction check. It goes back from the newest compaction until one is conclusive. */
   async compactions(): Promise<void> {
     const { hashes, localId, logger, timeoutMs } = this.#options;
-    const timeout = durationText(timeoutMs);
-    logger.info("starting compact hash check", { "local-member-id": memberIdText(localId), timeout });
-    let count = 0;
-    for (const own of (await hashes.keptHashes()).toReversed()) {
-      if (own.revision <= this.#confirmedRevision) break;
-      count++;
-      if (this.#concludeCompaction(own, await this.#askPeers(own.revision))) break;
+    const local = { "local-member-id": memberIdText(localId) };
+    logger.info("starting compact hash check", { ...local, timeout: durationText(timeoutMs) });
+    const pending = (await hashes.keptHashes()).filter(({ revision }) => revision > this.#confirmedRevision);
+    let checked = 0;
+    for (const own of pending.toReversed()) {
+      checked++;
+      const { isConfirmed, corruptIds, lines } = compactionVerdict(localId, own, await this.#askPeers(own.revision));
+      for (const { level, message, fields } of lines) logger[level](message, fields);
+      for (const id of corruptIds) this.#raiseAlarm(id);
+      if (isConfirmed) this.#confirmedRevision = own.revision;
+      if (isConfirmed || corruptIds.length > 0) break;
     }
-    logger.info("finished compaction hash check", { "number-of-hashes-checked": count });
-  }
-
-  /** Acts on the peers' hashes of one compaction. Returns false if they neither confirm nor contradict `own`. */
-  #concludeCompaction(own: KeyValueHash, results: readonly PeerResult[]): boolean {
-    const { localId, logger } = this.#options;
-    const peers = { "number-of-peers": results.length };
-    const votes = new Map([[localId, own.hash]]);
-    for (const { peer, value } of results) {
-      if (value?.compactRevision === own.compactRevision) votes.set(peer.id, value.hash);
-      else {
-        const ids = { "leader-id": memberIdText(localId), "peer-id": memberIdText(peer.id) };
-        const reason = value
-          ? `the peer's CompactRevision ${value.compactRevision} doesn't match leader's CompactRevision ${own.compactRevision}`
-          : "no response";
-        logger.warn("Skipped peer's hash", { ...peers, ...ids, reason });
-      }
-    }
-    if (new Set(votes.values()).size > 1) {
-      this.#reportMismatch(own, votes, quorumOf(results.length + 1));
-      return true;
-    }
-    if (results.length === 0) return false;
-    const { revision, compactRevision } = own;
-    const fields = { "number-of-peers-checked": votes.size - 1, revision, compactRevision };
-    if (votes.size - 1 < results.length) {
-      logger.warn("skipped revision in compaction hash check; was not able to check all peers", {
-        ...fields,
-        ...peers,
-      });
-      return false;
-    }
-    this.#confirmedRevision = revision;
-    logger.info("successfully checked hash on whole cluster", fields);
-    return true;
-  }
-
-  /** Raises an alarm for each member that a quorum outvotes, or else for member 0. `votes` maps IDs to hashes. */
-  #reportMismatch(own: KeyValueHash, votes: ReadonlyMap<bigint, number>, quorum: number): void {
-    const { localId, logger } = this.#options;
-    const holdersOf = (hash: number): bigint[] => [...votes.keys()].filter((id) => votes.get(id) === hash);
-    const hashes = [...new Set(votes.values())];
-    const minorities = hashes.filter((hash) => holdersOf(hash).length < quorum);
-    const hasQuorum = minorities.length < hashes.length;
-    const leader = { "leader-id": memberIdText(localId), ...hashFields("leader", own) };
-    if (!hasQuorum) {
-      logger.error(
-        "Detected compaction hash mismatch but cannot identify the corrupted members, so intentionally set the memberID as 0",
-        leader,
-      );
-    }
-    for (const hash of minorities) {
-      const holders = { "peer-hash": hash, "peer-ids": holdersOf(hash).map(memberIdText).join(",") };
-      logger.error("Detected compaction hash mismatch", { ...leader, ...holders, "quorum-exist": hasQuorum });
-    }
-    for (const id of hasQuorum ? minorities.flatMap(holdersOf) : [0n]) this.#raiseAlarm(id);
+    logger.info("finished compaction hash check", { "number-of-hashes-checked": checked });
   }
 
   /** Asks all peers concurrently for their hash at `revision`, and logs those that give none. */
@@ -292,4 +250,35 @@ function followerFindings(id: bigint, follower: PeerHash, { before, after }: Rea
   return rules
     .filter(({ isBroken }) => isBroken)
     .map(({ message, fields }) => ({ id, message, fields: { ...fields, "follower-peer-id": memberIdText(id) } }));
+}
+
+/** Holds a vote on the hash of one compaction. A peer without a comparable hash abstains, but counts toward the total. */
+function compactionVerdict(leaderId: bigint, own: KeyValueHash, results: readonly PeerResult[]): CompactionVerdict {
+  const { revision, compactRevision } = own;
+  const peerVotes = results.flatMap(({ peer, value }) =>
+    value?.compactRevision === compactRevision ? [{ id: peer.id, hash: value.hash }] : [],
+  );
+  if (peerVotes.every(({ hash }) => hash === own.hash)) {
+    const isConfirmed = results.length > 0 && peerVotes.length === results.length;
+    const fields = { "number-of-peers-checked": results.length, revision, compactRevision };
+    const line = { level: "info", message: "successfully checked hash on whole cluster", fields } as const;
+    return { isConfirmed, corruptIds: [], lines: isConfirmed ? [line] : [] };
+  }
+  const votes = [{ id: leaderId, hash: own.hash }, ...peerVotes];
+  const votersFor = (hash: number): bigint[] => votes.filter((vote) => vote.hash === hash).map(({ id }) => id);
+  const hashes = [...new Set(votes.map(({ hash }) => hash))];
+  const suspect = hashes.filter((hash) => votersFor(hash).length < quorumOf(results.length + 1));
+  const hasMajority = suspect.length < hashes.length;
+  const mismatch = (detail: string, fields: LogFields): CompactionVerdict["lines"][number] => ({
+    level: "error",
+    message: `Detected compaction hash mismatch${detail}`,
+    fields: { "leader-id": memberIdText(leaderId), ...hashFields("leader", own), ...fields },
+  });
+  const lines = suspect.map((hash) => {
+    const ids = votersFor(hash).map(memberIdText).join(",");
+    return mismatch("", { "peer-hash": hash, "peer-ids": ids, "quorum-exist": hasMajority });
+  });
+  if (hasMajority) return { isConfirmed: false, corruptIds: suspect.flatMap(votersFor), lines };
+  const undecided = mismatch(" but cannot identify the corrupted members, so intentionally set the memberID as 0", {});
+  return { isConfirmed: false, corruptIds: [0n], lines: [undecided, ...lines] };
 }
