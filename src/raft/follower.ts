@@ -147,19 +147,15 @@ export class Follower {
     const member = this.#member;
     const { log } = member;
     const fields = { "snapshot-index": snapshot.index, "snapshot-term": snapshot.term };
-    if (snapshot.index <= log.commitIndex) {
-      member.info("ignored a snapshot of committed entries", fields);
-    } else if (!new Configuration(snapshot.confState).has(member.id)) {
-      member.warn("ignored a snapshot whose configuration lacks this member", fields);
-    } else if (log.entries.termAt(snapshot.index) === snapshot.term) {
-      // The entries after it may be acknowledged, and must be kept (§5.1).
-      log.commit(snapshot.index);
-      member.info("ignored a snapshot whose last entry is in the Raft log", fields);
-    } else {
+    // If the Raft log has the snapshot's last entry, the entries after it may be acknowledged, and must be kept (§5.1).
+    if (log.entries.termAt(snapshot.index) === snapshot.term) log.commit(snapshot.index);
+    if (snapshot.index > log.commitIndex && new Configuration(snapshot.confState).has(member.id)) {
       member.durability.replaceWithSnapshot(snapshot);
       member.info("accepted a snapshot", fields);
       member.adopt(snapshot.confState);
       this.configurationChanged();
+    } else {
+      member.info("ignored a snapshot", fields);
     }
     this.#acknowledge(log.commitIndex);
   }

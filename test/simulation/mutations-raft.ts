@@ -305,7 +305,11 @@ const snapshots: readonly Mutation[] = [
     name: "an older snapshot is accepted",
     rule: "a snapshot never discards committed entries (§7)",
     edits: [
-      edit("raft/follower", "if (snapshot.index <= log.commitIndex)", "if (false)"),
+      edit(
+        "raft/follower",
+        "snapshot.index > log.commitIndex &&",
+        "log.entries.termAt(snapshot.index) !== snapshot.term &&",
+      ),
       edit("raft/raft-log", 'fail("snapshot of committed entries", ', "void ("),
     ],
   },

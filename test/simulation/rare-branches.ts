@@ -39,7 +39,7 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
   "read waits for the term's first commit": at("raft/leader", "return;\n        const streams = this.#streams;"),
   "conflicting entries replaced": at("raft/follower", "durability.truncateFrom(firstNew);"),
   "snapshot restored": at("raft/follower", "member.durability.replaceWithSnapshot(snapshot);"),
-  "snapshot of committed entries ignored": at("raft/follower", 'member.info("ignored a snapshot of committed'),
+  "snapshot ignored": at("raft/follower", 'member.info("ignored a snapshot'),
   "last entry in memory reported": at("raft/follower", 'this.#hasGap = false;\n        return "ok";'),
   "stream restarted by a report of the last entry in memory": at(
     "raft/follower-stream",
