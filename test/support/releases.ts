@@ -45,16 +45,13 @@ const unoptimized = {
   CARGO_PROFILE_RELEASE_DEBUG: "0",
 };
 
-/**
- * Builds `previousRelease` from this repository's history and returns its `etcd`, or null if the clone lacks that
- * commit.
- */
-export async function previousServer(): Promise<string | null> {
-  requireExtendedTier(`a build of ${previousRelease}`);
-  if (!(await succeeds("git", ["cat-file", "-e", `${previousRelease}^{commit}`]))) return null;
-  const tree = await cached(`etcd-ts-${previousRelease}`, async (directory) => {
+/** Builds a commit from this repository's history and returns its `etcd`, or null if the clone lacks that commit. */
+export async function previousServer(commit = previousRelease): Promise<string | null> {
+  requireExtendedTier(`a build of ${commit}`);
+  if (!(await succeeds("git", ["cat-file", "-e", `${commit}^{commit}`]))) return null;
+  const tree = await cached(`etcd-ts-${commit}`, async (directory) => {
     await mkdir(directory);
-    await run("git", ["archive", "--output", join(directory, "source.tar"), previousRelease], { cwd: packageRoot });
+    await run("git", ["archive", "--output", join(directory, "source.tar"), commit], { cwd: packageRoot });
     await run("tar", ["-xf", "source.tar"], { cwd: directory });
     const env = { ...npmEnvironment(), ...unoptimized };
     await run(process.execPath, ["scripts/setup.mjs"], { cwd: directory, env, maxBuffer: 64 << 20 });
