@@ -13,7 +13,7 @@ import type { Member } from "../state/membership/index.js";
 import { Registry } from "../platform/metrics/index.js";
 import { emptyConfState, encodeRaftMessage } from "../proto/index.js";
 import { message, ofKind } from "./messages.test-support.js";
-import type { Heartbeat, Message, SnapshotMessage } from "../raft/index.js";
+import type { Message, SnapshotMessage } from "../raft/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
 import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
@@ -155,7 +155,7 @@ const connected = async (a: TestMember, b: TestMember): Promise<void> => {
   a.send(heartbeat(a, b, 0));
   await b.received.until((all) => all.length > 0);
 };
-const heartbeat = (a: TestMember, b: TestMember, commit: number): Heartbeat =>
+const heartbeat = (a: TestMember, b: TestMember, commit: number): Message =>
   message("heartbeat", { from: a.memberId, to: b.memberId, term: 1, commit });
 const append = (a: TestMember, b: TestMember, index: number, text: string): Message => {
   const entry = { term: 1, index: index + 1, type: EntryType.Normal, data: Buffer.from(text) };
@@ -321,7 +321,19 @@ describe("members on real sockets", () => {
     leader.handleRequest = (_request, done) => held.add(() => done({ value: 9 } as never));
     follower.network.sendRequest(leader.member, { topic: "renewLease", id: 1n }, (each) => responses.add(each));
     await held.until((all) => all.length === 1);
-    relay.send({ ...heartbeat(leader, follower, 0), link: { isBroken: true, session: 0, expectedNumber: 0 } });
+    // One heartbeat shows that the relay works, and the next one says that the direct link is broken.
+    relay.send(heartbeat(leader, follower, 5));
+    await follower.heard(5);
+    const marked = encodeRaftMessage({ type: MessageType.Heartbeat, from: 1n, to: 2n, term: 1, reject: true });
+    const post = request({
+      host,
+      port: follower.port,
+      path: "/raft",
+      headers: etcdHeaders,
+      method: "POST",
+      agent: false,
+    });
+    post.end(marked).on("response", (response) => response.resume());
     await responses.until((all) => all.length === 1);
     held.all[0]!();
     await responses.until((all) => all.length === 2);
