@@ -1,6 +1,6 @@
 /**
  * The only interface between a member and its network. Both sides run on the main thread. Every `done` callback is
- * called at most once, and never synchronously.
+ * called at most once, except that of a lease RPC, and never synchronously.
  */
 import type { WalHandle } from "../platform/native/index.js";
 import type { Member } from "../state/membership/index.js";
