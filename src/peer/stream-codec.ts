@@ -47,10 +47,11 @@ const lastIndexOf = ({ index, entries }: WireMessage): number =>
 
 /** Writes a big-endian uint64, and returns the end offset. */
 function writeNumber(value: number, into: Uint8Array, at: number): number {
-  for (let i = at + numberBytes - 1; i >= at; i--) {
-    const byte = value % 256;
-    into[i] = byte;
-    value = (value - byte) / 256;
+  // Shifts are several times faster than the remainder of a floating-point division.
+  const high = Math.floor(value / 2 ** 32);
+  for (let i = 0, shift = 24; i < 4; i++, shift -= 8) {
+    into[at + i] = high >>> shift;
+    into[at + 4 + i] = value >>> shift;
   }
   return at + numberBytes;
 }

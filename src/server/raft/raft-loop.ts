@@ -241,7 +241,7 @@ export class RaftLoop {
       const callIds = new Uint32Array(batch.count);
       let startMs = 0;
       let hasWaiter = false;
-      for (let i = 0, start = 0; i < batch.count; start = batch.ends[i++]!) {
+      for (let i = 0, start = 0; i < batch.count && waiters.open > 0; start = batch.ends[i++]!) {
         if (batch.types[i] !== EntryType.Normal) continue;
         const sequence = ownSequenceOf(batch.bytes, start, batch.ends[i]!, ids);
         if (sequence !== -1) callIds[i] = waiters.resolve(sequence);

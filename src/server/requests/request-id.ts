@@ -32,7 +32,7 @@ export class RequestIdGenerator {
 
   /** Returns the sequence number (low 48 bits) of the next request ID. The full ID is `prefix << 48 | sequence`. */
   next(): number {
-    this.#sequence = (this.#sequence + 1) % sequenceEnd;
+    this.#sequence = this.peek();
     return this.#sequence;
   }
 
@@ -51,7 +51,7 @@ export class RequestIdGenerator {
 
   /** Returns the request ID sequence number that `next` will return, without consuming it. */
   peek(): number {
-    return (this.#sequence + 1) % sequenceEnd;
+    return this.#sequence + 1 === sequenceEnd ? 0 : this.#sequence + 1;
   }
 
   /** Undoes the last `next`. Only for a request that was rejected before its ID was used. */
@@ -67,7 +67,7 @@ export class RequestIdGenerator {
   /** Writes the ID of `sequence` as a varint at `at` and returns where it ends. */
   writeVarint(sequence: number, into: Uint8Array, at: number): number {
     if (sequence >= sequenceEnd) fail("request ID: sequence over 48 bits", { sequence });
-    let low = sequence % 2 ** 28;
+    let low = sequence & (2 ** 28 - 1);
     let middle = Math.floor(sequence / 2 ** 28);
     for (let i = 0; i < 4; i++) {
       into[at++] = (low & 0x7f) | 0x80;

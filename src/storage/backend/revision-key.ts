@@ -18,10 +18,10 @@ export function writeRevisionKey(
   tombstone: boolean,
 ): number {
   view.setUint32(at, Math.floor(main / twoTo32));
-  view.setUint32(at + 4, main % twoTo32);
+  view.setUint32(at + 4, main >>> 0);
   bytes[at + 8] = separator;
   view.setUint32(at + 9, Math.floor(sub / twoTo32));
-  view.setUint32(at + 13, sub % twoTo32);
+  view.setUint32(at + 13, sub >>> 0);
   if (!tombstone) return at + revisionKeyBytes;
   bytes[at + 17] = tombstoneMark;
   return at + tombstoneKeyBytes;

@@ -26,7 +26,7 @@ const classOfCount = Uint8Array.from({ length: plainMax + 1 }, (_, count) => cap
 /** Appends a revision to `into` as three words (main low, main high, sub), the format that `RevisionHistory` uses. */
 export function addRevision(into: WordList, main: number, sub: number): void {
   const at = into.allocate(3);
-  into.words[at] = main % two32;
+  into.words[at] = main >>> 0;
   into.words[at + 1] = Math.floor(main / two32);
   into.words[at + 2] = sub;
 }
@@ -57,7 +57,7 @@ export class RevisionHistory {
     const words = this.#slab.chunks[to >>> slabChunkShift]!;
     let at = to & slabChunkMask;
     at += count < plainMax ? count * 3 : longHeaderWords + words[at + 1]!++ * 3;
-    words[at] = main % two32;
+    words[at] = main >>> 0;
     words[at + 1] = Math.floor(main / two32);
     words[at + 2] = sub;
     return to;
