@@ -4,6 +4,7 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { resolve } from "node:path";
+import type { Duplex } from "node:stream";
 import {
   AlarmBoard,
   bufferBytes,
@@ -70,6 +71,8 @@ export interface Api {
   serve(server: EtcdServer): Promise<void>;
   /** Resumes dispatching calls after backpressure. */
   wake(): void;
+  /** Serves the calls that a peer forwards on `connection`. */
+  serveForwarded(connection: Duplex): void;
   /** Shared memory of the `AlarmBoard`, which the apply thread writes and /health reads. */
   readonly alarmBoard: SharedArrayBuffer;
   /** Called when the leader, the membership, the alarms or the cluster version has changed. */
@@ -297,6 +300,11 @@ class ClientApi implements Api {
 
   wake(): void {
     this.#dispatcher?.wake();
+  }
+
+  serveForwarded(connection: Duplex): void {
+    if (this.#dispatcher === null || this.#isClosing) connection.destroy();
+    else this.#startHttp().serveForwarded(connection);
   }
 
   stateChanged(): void {

@@ -16,8 +16,10 @@
 export { copyDatabase } from "./database-copy.js";
 export {
   DeadlineError,
+  framed,
   isStaleToken,
   isTooLarge,
+  MessageReader,
   SnapshotDigest,
   snapshotDigestBytes,
   wasUnsent,

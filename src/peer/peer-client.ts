@@ -76,7 +76,7 @@ export function identityHeaders(local: LocalMember): OutgoingHttpHeaders {
 }
 
 export interface PeerRequest {
-  readonly method: "GET" | "POST";
+  readonly method: "GET" | "POST" | "CONNECT";
   readonly path: string;
   readonly headers?: OutgoingHttpHeaders;
   readonly agent?: Agent;

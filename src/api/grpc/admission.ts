@@ -8,6 +8,7 @@ import {
   ErrNotSupportedForLearner,
   type EtcdError,
 } from "../../proto/errors/index.js";
+import { latin1Of } from "../../platform/base/index.js";
 import { type CallBatchReader, CallFlag } from "../../platform/native/index.js";
 import type { MemberCore } from "../../server/index.js";
 import {
@@ -75,8 +76,17 @@ export function isServedWhileWithdrawn(record: CallBatchReader): boolean {
     diagnosticPaths.test(path) ||
     maintenancePaths.test(path) ||
     isServedByLearners(record) ||
-    isSerializableMemberList(record)
+    isSerializableMemberList(record) ||
+    isHealthRead(record)
   );
+}
+
+/** Returns true for the read with which `etcdctl endpoint health` tests a member. */
+function isHealthRead({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
+  if (servedMethods[method]!.path !== "/etcdserverpb.KV/Range") return false;
+  // `isServedByLearners` has accepted every malformed request.
+  const { key, rangeEnd } = decodeRangeRequest(bytes, messageStart, messageEnd);
+  return rangeEnd.length === 0 && latin1Of(key) === "health";
 }
 
 function isSerializableMemberList({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {

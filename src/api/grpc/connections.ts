@@ -59,8 +59,9 @@ export class Connections {
    * Returns the user for a call without a token, or "" if there is none. The certificate of a call that came through a
    * gateway identifies the gateway and not its client, so it is ignored.
    */
-  userOf({ connectionId, flags }: Pick<CallBatchReader, "connectionId" | "flags">): string {
-    return (flags & CallFlag.Gateway) !== 0 ? "" : this.of(connectionId).commonName;
+  userOf(record: CallBatchReader): string {
+    if ((record.flags & CallFlag.Forwarded) !== 0) return textOf(record.metadata(MetadataTag.CommonName));
+    return (record.flags & CallFlag.Gateway) !== 0 ? "" : this.of(record.connectionId).commonName;
   }
 }
 

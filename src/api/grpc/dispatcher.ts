@@ -3,7 +3,8 @@
  *
  *   tracing (call-observer.ts) → admission (admission.ts) → authentication (call-authorizer.ts) → handler (router.ts)
  *
- * A member that is out of service also asks the client to make its next calls elsewhere (redirector.ts).
+ * A member that applies no entries has a peer serve the call instead (call-forwarder.ts). If it cannot, or is drained,
+ * it asks the client to make its next calls elsewhere (redirector.ts).
  *
  * Key-value handlers also apply rate limits (call-throttle.ts). A stage that cannot decide yet holds the call
  * (held-calls.ts). A call resumed after waiting for its token or rate limit passes the checks again, because the member's
@@ -22,6 +23,7 @@ import { LoadAccounts } from "../load/load-accounts.js";
 import { isServedByLearners, isServedWhileDiverged, admissionError } from "./admission.js";
 import { CallAuthorizer } from "./call-authorizer.js";
 import { CallContext } from "./call-context.js";
+import { CallForwarder } from "./call-forwarder.js";
 import { CallObserver, type CallObserverOptions } from "./call-observer.js";
 import { CallThrottle, type Throttle, unthrottled } from "./call-throttle.js";
 import { Connections, logRejectedClient } from "./connections.js";
@@ -78,6 +80,7 @@ export class Dispatcher {
   readonly #handedOver: HandedOverCalls;
   readonly #router: Router;
   readonly #redirector: Redirector;
+  readonly #forwarder: CallForwarder;
   /** Null with --load-accounting=false. */
   readonly #load: LoadAccounts | null;
   #isWakeScheduled = false;
@@ -129,6 +132,8 @@ export class Dispatcher {
       logger,
     });
     this.#redirector = new Redirector(server, source, this.#router);
+    const resume = (calls: readonly HeldCall[]): void => this.#resume(calls, () => this.#receiveCall());
+    this.#forwarder = new CallForwarder({ server, connections, held, resume, logger });
   }
 
   /** Called when the edge has records, or when the server can accept calls again after backpressure. */
@@ -187,10 +192,9 @@ export class Dispatcher {
     const { record } = this.#call;
     if (record.kind === CallKind.Sample) return this.#load?.sampled(record);
     if (!this.#held.isEmpty && this.#held.enqueueIfHeld(record)) return this.#enforceHeldLimit();
+    if (record.kind === CallKind.Call) return this.#receiveCall();
+    if (this.#forwarder.deliver(record)) return;
     switch (record.kind) {
-      case CallKind.Call:
-        this.#redirector.started(record);
-        return this.#startCall(this.#throttle);
       case CallKind.Message:
         if (this.#authorizer.identifyOrHold(this.#deliverAfterTokenWait)) this.#router.deliver();
         return;
@@ -211,6 +215,14 @@ export class Dispatcher {
       default:
         return this.#router.deliver();
     }
+  }
+
+  #receiveCall(): void {
+    const { record } = this.#call;
+    // The audit log needs the user of a forwarded call too.
+    if (this.#forwarder.start(record)) return this.#authorizer.identify();
+    this.#redirector.started(record);
+    this.#startCall(this.#throttle);
   }
 
   #startCall(throttle: Throttle): void {

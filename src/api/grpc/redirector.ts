@@ -54,7 +54,7 @@ export class Redirector {
     this.#endWatchesTimer = null;
   }
 
-  /** Must be called for each new call, before anything responds to it. */
+  /** Must be called for each new call that is not forwarded, before anything responds to it. */
   started(record: CallBatchReader): void {
     if (this.#delayMs === 0 || record.callId >= gatewayCallBit) return;
     if (this.#server.core.isDiverged || !isServedWhileWithdrawn(record)) this.#server.replies.goAway(record.callId);

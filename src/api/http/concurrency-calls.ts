@@ -128,9 +128,12 @@ export class ConcurrencyCalls {
     this.#end(id, undefined);
   }
 
-  #clientOf({ flags, token, connectionId }: ConcurrencyCall, signal: AbortSignal): MemberClient {
+  #clientOf({ flags, token, commonName, connectionId }: ConcurrencyCall, signal: AbortSignal): MemberClient {
     const { client, messageBytesMax } = this.#options;
-    const metadata = token === undefined ? [] : [{ tag: MetadataTag.Token, value: token }];
+    const metadata = [
+      ...(token === undefined ? [] : [{ tag: MetadataTag.Token, value: token }]),
+      ...(commonName === undefined ? [] : [{ tag: MetadataTag.CommonName, value: commonName }]),
+    ];
     return new MemberClient(client, {
       methods: this.#methods,
       caller: { flags, metadata, connectionId },

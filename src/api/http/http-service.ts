@@ -18,6 +18,7 @@ import { CallClient, type Submit } from "./call-client.js";
 import { ConcurrencyCalls } from "./concurrency-calls.js";
 import { EdgeChannels } from "./edge-channels.js";
 import { methodNotAllowed, type Handler, type HttpRequest, type HttpResponse } from "./exchange.js";
+import { ForwardedCalls } from "./forwarded-calls.js";
 import { Gateway, jsonGrowthMax } from "./gateway.js";
 import { GatewayCounter } from "./gateway-counts.js";
 import type { HealthChecksOptions } from "./health-checks.js";
@@ -148,6 +149,9 @@ export class HttpService {
         break;
       case "writableCall":
         this.#concurrency.writable(message.id);
+        break;
+      case "forwardedCalls":
+        new ForwardedCalls(message.port, this.client, this.#data.messageBytesMax).serve();
         break;
       case "close":
         this.stop();

@@ -1,8 +1,8 @@
 /**
  * Checks that there is space for a write before it is proposed: against --quota-backend-bytes (which the apply thread
  * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm, which stops
- * all writes in the cluster. But a member with a low disk raises no alarm if a quorum has space without it. It rejects
- * only its own clients' writes, and stores no entries until it has space again.
+ * all writes in the cluster. But a member with a low disk raises no alarm if a quorum has space without it. It then stores
+ * no entries until it has space again, and rejects those of its clients' writes that it cannot forward.
  *
  * Thread: main.
  */

@@ -43,6 +43,7 @@ interface PeerServiceOptions {
   readonly backsUp?: boolean;
   /** Called after messages that end with a heartbeat have been processed. */
   readonly heartbeatReceived?: () => void;
+  readonly serveForwarded?: PeerHandler["serveForwarded"];
   /** Called when this member has been removed from its cluster. */
   readonly removed: () => void;
 }
@@ -51,6 +52,7 @@ export class PeerService implements PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly guard: PeerGuard | undefined;
+  readonly serveForwarded: PeerHandler["serveForwarded"];
   readonly #options: PeerServiceOptions;
   readonly #handlers: RpcHandlers = {
     version: (_request, done) => {
@@ -72,6 +74,7 @@ export class PeerService implements PeerHandler {
   constructor(options: PeerServiceOptions) {
     this.#options = options;
     this.guard = options.guard;
+    this.serveForwarded = options.serveForwarded;
     this.memberId = options.identity.memberId;
     this.clusterId = options.identity.clusterId;
   }

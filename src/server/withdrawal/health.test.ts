@@ -1,7 +1,7 @@
 /** Tests the policy for a sick member as a table. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nextHealth, type Health, type Observations } from "./health.js";
+import { forwards, nextHealth, type Health, type Observations } from "./health.js";
 
 const sound: Observations = {
   storage: null,
@@ -28,6 +28,8 @@ const table: readonly (readonly [Partial<Observations>, string, string?])[] = [
   [stalled, "degraded wal-stalled"],
   [{ storage: "disk-full", storageFor: 60 }, "degraded disk-full"],
   [{ storage: "disk-full", storageFor: 3, isBypassed: true }, "withdrawn disk-full"],
+  [{ storage: "disk-full", storageFor: 1, isBypassed: true, laggingFor: 1, frozenFor: 1 }, "stale disk-full"],
+  [{ storage: "disk-full", isBypassed: true, laggingFor: 1, frozenFor: 1, mayWithdraw: false }, "degraded disk-full"],
   [{ ...stalled, laggingFor: 0.5 }, "degraded wal-stalled"],
   [{ ...stalled, isOutOfMemory: true }, "degraded wal-stalled"],
   [{ ...stalled, isOutOfMemory: true, laggingFor: 0.1 }, "withdrawn wal-stalled"],
@@ -53,5 +55,22 @@ for (const [seen, fromServing, fromWithdrawn = fromServing] of table) {
   test(`${JSON.stringify(seen)} leads to ${fromServing}`, () => {
     assert.equal(textOf(nextHealth({ state: "serving" }, { ...sound, ...seen })), fromServing);
     assert.equal(textOf(nextHealth({ state: "withdrawn", reason: "lagging" }, { ...sound, ...seen })), fromWithdrawn);
+  });
+}
+
+for (const [health, isDiskFull, expected] of [
+  [{ state: "serving" }, false, []],
+  [{ state: "serving" }, true, ["calls"]],
+  [{ state: "degraded", reason: "wal-stalled" }, false, []],
+  [{ state: "drained", reason: "drained" }, false, []],
+  [{ state: "withdrawn", reason: "wal-stalled" }, false, ["calls"]],
+  [{ state: "withdrawn", reason: "lagging" }, false, []],
+  [{ state: "stale", reason: "lagging" }, false, ["calls", "streams"]],
+] as const) {
+  test(`${textOf(health)}${isDiskFull ? " with a full disk" : ""} forwards ${expected.join(" and ") || "nothing"}`, () => {
+    assert.deepEqual(
+      (["calls", "streams"] as const).filter((traffic) => forwards(traffic, health, isDiskFull)),
+      expected,
+    );
   });
 }

@@ -3,10 +3,10 @@
  *
  *   State       The member                                    Clients
  *   serving     has no problem                                are served
- *   degraded    has a storage problem, but can respond        are served
+ *   degraded    has a storage problem, but can respond        are served, through a peer if the disk is full
  *   drained     was drained by an operator                    are served, and asked to reconnect
- *   withdrawn   has been unable to respond for 3 periods      are asked to reconnect
- *   stale       has received no change for 7 periods          also lose their watches
+ *   withdrawn   has been unable to respond for 3 periods      are served through a peer, or else asked to reconnect
+ *   stale       has received no change for 7 periods          also have their watches ended
  *
  * A member in any state but the first hands leadership to a healthier peer.
  */
@@ -44,7 +44,7 @@ export interface Observations extends Condition {
   readonly peers: "working" | "failing" | "silent";
   /** For how long `peers` has been "working". */
   readonly peersWorkingFor: number;
-  /** Whether the member rejects writes because its disk is full, while a quorum stores them without it. */
+  /** Whether the member stores no entries because its disk is full, while a quorum stores them without it. */
   readonly isBypassed: boolean;
   readonly isDrained: boolean;
   /** --auto-withdraw and --withdraw-when-isolated. */
@@ -75,6 +75,9 @@ export const withdrawalReasons = [
 export const hasWithdrawn = ({ state }: Health): boolean => state === "withdrawn" || state === "stale";
 
 export function nextHealth(current: Health, seen: Observations): Health {
+  // etcd exits when its disk is full, so no client gains from waiting for this member.
+  if (seen.mayWithdraw && seen.isBypassed && seen.frozenFor >= limits.recovered)
+    return { state: "stale", reason: "disk-full" };
   const reason = inabilityOf(seen, hasWithdrawn(current) ? limits.recovered : limits.withdraw);
   if (reason !== null) {
     const isStale = Math.max(cutOffFor(seen), seen.frozenFor) >= limits.stale;
@@ -82,6 +85,18 @@ export function nextHealth(current: Health, seen: Observations): Health {
   }
   if (seen.isDrained) return { state: "drained", reason: "drained" };
   return seen.storage === null ? { state: "serving" } : { state: "degraded", reason: seen.storage };
+}
+
+/** The calls that can be forwarded to a peer. Streams are watches and lease renewals. */
+export type Traffic = "calls" | "streams";
+
+/**
+ * Returns whether a member should forward new calls or streams. A stream stays with its peer, and fails with it, so it
+ * is forwarded only if it would be ended here. A member that lags may lack the CPU time to forward.
+ */
+export function forwards(traffic: Traffic, health: Health, isDiskFull: boolean): boolean {
+  if (health.state === "stale") return true;
+  return traffic === "calls" && (isDiskFull || (health.state === "withdrawn" && health.reason !== "lagging"));
 }
 
 /**

@@ -35,13 +35,14 @@ export class PeerSurvey {
     this.#options = options;
   }
 
-  get #members(): readonly Member[] {
+  /** The other voters. */
+  get members(): readonly Member[] {
     return this.#options.view.others.filter(({ isLearner }) => !isLearner);
   }
 
   /** The status of each other voter. */
   get voters(): readonly PeerStatus[] {
-    return this.#members.map(({ id }) => this.statusOf(id));
+    return this.members.map(({ id }) => this.statusOf(id));
   }
 
   statusOf(id: bigint): PeerStatus {
@@ -54,7 +55,7 @@ export class PeerSurvey {
   }
 
   poll(): void {
-    for (const member of this.#members) if (!this.#asking.has(member.id)) this.#ask(member);
+    for (const member of this.members) if (!this.#asking.has(member.id)) this.#ask(member);
   }
 
   #ask(member: Member): void {

@@ -8,13 +8,22 @@ import type { PeerHealth } from "../../peer/index.js";
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { ErrTimeoutLeaderTransfer, ErrUnhealthy, type EtcdError } from "../../proto/errors/index.js";
-import { memberIdText, quorumOf } from "../../state/membership/index.js";
+import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { LeaderTransfer } from "../cluster/leader-transfer.js";
+import type { DiskSpace } from "../disk/disk-space.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
-import { hasWithdrawn, nextHealth, type Condition, type Health, type Observations } from "./health.js";
+import {
+  forwards,
+  hasWithdrawn,
+  nextHealth,
+  type Condition,
+  type Health,
+  type Observations,
+  type Traffic,
+} from "./health.js";
 import type { PeerStatus, PeerSurvey } from "./peer-survey.js";
 import { withdrawalPeriodMs, type Symptoms } from "./symptoms.js";
 
@@ -38,6 +47,7 @@ interface WithdrawalOptions {
   readonly config: Pick<Config, "autoWithdraw" | "withdrawWhenIsolated" | "electionTimeout">;
   readonly symptoms: Pick<Symptoms, "condition" | "isWalSlow">;
   readonly survey: PeerSurvey;
+  readonly disk?: Pick<DiskSpace, "isLow"> | undefined;
   readonly view: Pick<ClusterView, "voters">;
   readonly transfer: Pick<LeaderTransfer, "isCommitting">;
   readonly raft: Pick<RaftLoop, "isLeader" | "node">;
@@ -96,6 +106,22 @@ export class Withdrawal {
     return possible.length >= this.#quorum && this.#isWithin(periods.evidence, this.#surveyMs) ? null : false;
   }
 
+  /** Whether `peersToForwardTo` may return any peer. Cheap enough for every call. */
+  get mayForward(): boolean {
+    return hasWithdrawn(this.#health) || this.#options.disk?.isLow === true;
+  }
+
+  /** Returns the peers that should serve new calls or streams in this member's place, or none if it serves them itself. */
+  peersToForwardTo(traffic: Traffic): readonly Member[] {
+    const { survey, disk } = this.#options;
+    const isDiskFull = disk?.isLow === true && this.hasQuorumWithSpace !== false;
+    if (!forwards(traffic, this.#health, isDiskFull)) return [];
+    const working = survey.members.filter(({ id }) => this.#isWorking(survey.statusOf(id), periods.evidence));
+    if (working.length > 0 || !isDiskFull) return working;
+    // A disk fills up without warning, before any peer has been asked about its health.
+    return survey.members.filter(({ id }) => survey.statusOf(id).health === null);
+  }
+
   /** Drains the member until `undrain` or a restart. Calls `done` once another member leads, or with an error. */
   drain(done: (error: EtcdError | null) => void): void {
     this.#drain ??= { startMs: this.#options.nowMs(), waiters: [] };
@@ -143,8 +169,8 @@ export class Withdrawal {
     return this.#options.nowMs() - timeMs < count * this.#periodMs;
   }
 
-  #isWorking({ health, workingMs }: PeerStatus): boolean {
-    return (health === "healthy" || health === "slow") && this.#isWithin(1, workingMs);
+  #isWorking({ health, workingMs }: PeerStatus, ageMax = 1): boolean {
+    return (health === "healthy" || health === "slow") && this.#isWithin(ageMax, workingMs);
   }
 
   #poll(): void {

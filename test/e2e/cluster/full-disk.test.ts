@@ -72,6 +72,12 @@ const alarmsOf = async (member: ClusterMember): Promise<unknown[]> =>
   ((await member.callWithRetry("Maintenance/Alarm"))["alarms"] ?? []) as unknown[];
 const becomesFull = ({ clientPort }: ClusterMember): Promise<void> =>
   metricBecomes(clientPort, "etcd_disk_space_low", 1);
+/** Reads locally, because a peer would serve a linearizable read. */
+const hasValue = (member: ClusterMember): Promise<boolean> =>
+  member.call("KV/Range", { key, serializable: true }).then(
+    (response) => JSON.stringify(response).includes(base64("value")),
+    () => false,
+  );
 const hasRaisedAlarm = ({ member }: ClusterMember): boolean =>
   member!.log.some((line) => line.includes("raising alarm"));
 
@@ -115,7 +121,7 @@ extendedTest(
     member.relaunch();
     await until(() => member.member!.log.some((line) => line.includes("storage is degraded")), "the disk is noticed");
     free();
-    await until(async () => (await member.get("key").catch(() => "")) === "value", "the member catches up");
+    await until(() => hasValue(member), "the member catches up");
     assert.deepEqual([hasRaisedAlarm(member), await alarmsOf(others[0])], [false, []]);
   }),
 );
@@ -149,6 +155,6 @@ extendedTest(
     await until(() => needed() !== undefined, "the snapshot is rejected");
     free();
     leave(disk, Number(needed()));
-    await until(async () => (await member.get("key").catch(() => "")) === "value", "the member catches up");
+    await until(() => hasValue(member), "the member catches up");
   }),
 );

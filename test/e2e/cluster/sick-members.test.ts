@@ -65,7 +65,7 @@ async function survive(
   await metricBecomes(sick.clientPort, "etcd_server_has_leader", 1);
   inject();
   await (isDegraded ? degraded : withdrawn)(sick, reason);
-  // Each call that still reaches a withdrawn member occupies a worker until its timeout.
+  // Each call that a withdrawn member cannot forward occupies a worker until its timeout.
   await checker.load.progress(isDegraded ? 100 : 20, "during the fault");
   const { header } = await other.callWithRetry("KV/Range", put);
   await until(() => library.watchedRevision >= Number((header as { revision: string }).revision), "the watch keeps up");
