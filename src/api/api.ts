@@ -120,6 +120,8 @@ class ClientApi implements Api {
   readonly #sockets: Readonly<Record<"clients" | "metrics" | "probes", EdgeSocket>>;
   readonly #gateway = new Mailbox(gatewayMailboxBytes);
   readonly alarmBoard = new AlarmBoard().memory;
+  /** Peers' connections for forwarded calls that wait for backpressure to end. */
+  readonly #pausedConnections = new Set<Duplex>();
   #processMetrics: ProcessMetrics | null = null;
   #dispatcher: Dispatcher | null = null;
   #server: EtcdServer | null = null;
@@ -300,11 +302,19 @@ class ClientApi implements Api {
 
   wake(): void {
     this.#dispatcher?.wake();
+    for (const connection of this.#pausedConnections) connection.resume();
+    this.#pausedConnections.clear();
   }
 
   serveForwarded(connection: Duplex): void {
-    if (this.#dispatcher === null || this.#isClosing) connection.destroy();
-    else this.#startHttp().serveForwarded(connection);
+    const dispatcher = this.#dispatcher;
+    if (dispatcher === null || this.#isClosing) return void connection.destroy();
+    this.#startHttp().serveForwarded(connection);
+    // As the edge does for clients, stop reading while calls are not dispatched.
+    connection.on("data", () => {
+      if (dispatcher.isPaused) this.#pausedConnections.add(connection.pause());
+    });
+    connection.once("close", () => this.#pausedConnections.delete(connection));
   }
 
   stateChanged(): void {

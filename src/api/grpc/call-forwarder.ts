@@ -15,15 +15,12 @@ import { isServedWhileWithdrawn } from "./admission.js";
 import { CallTunnel } from "./call-tunnel.js";
 import type { Connections } from "./connections.js";
 import type { HeldCall, HeldCalls } from "./held-calls.js";
-import { servedMethods } from "./methods.js";
+import { blockingPaths, servedMethods } from "./methods.js";
 
 /** Time after which a peer that has refused a connection, or has stopped responding, is tried again. */
 const retryMs = 5000;
-/**
- * Calls that stay local: the member's own probes, the steps of a lock call that waits here, calls that a peer has
- * forwarded, and calls that admission rejects.
- */
-const localFlags = CallFlag.Root | CallFlag.Waiter | CallFlag.Forwarded | CallFlag.BadClientApiVersion;
+/** Calls that stay local: the member's own probes, calls that a peer has forwarded, and calls that admission rejects. */
+const localFlags = CallFlag.Root | CallFlag.Forwarded | CallFlag.BadClientApiVersion;
 
 interface CallForwarderOptions {
   readonly server: EtcdServer;
@@ -79,7 +76,9 @@ export class CallForwarder {
     const { core } = this.#options.server;
     if ((record.flags & localFlags) !== 0 || core.isDiverged || isServedWhileWithdrawn(record)) return undefined;
     if (core.cluster.view.local?.isLearner === true) return undefined;
-    const peers = core.withdrawal.peersToForwardTo(servedMethods[record.method]!.clientStreams ? "streams" : "calls");
+    const { path, serverStreams } = servedMethods[record.method]!;
+    const isLasting = serverStreams || blockingPaths.has(path) || (record.flags & CallFlag.Waiter) !== 0;
+    const peers = core.withdrawal.peersToForwardTo(isLasting ? "streams" : "calls");
     return peers.find(({ id }) => performance.now() - (this.#failedMs.get(id) ?? -Infinity) >= retryMs);
   }
 

@@ -6,7 +6,7 @@
  */
 import type { Duplex } from "node:stream";
 import { bufferBytes } from "../../platform/base/index.js";
-import { CallKind, type CallBatchReader } from "../../platform/native/index.js";
+import { CallKind, pendingReplyBytes, type CallBatchReader } from "../../platform/native/index.js";
 import { ErrTimeoutDueToConnectionLost, ErrTooManyRequests, GrpcCode } from "../../proto/errors/index.js";
 import { CallEventKind, type CallEvent, type CallEventInit } from "../../proto/index.js";
 import type { Replies } from "../../server/index.js";
@@ -18,6 +18,9 @@ const pingIntervalMs = 500;
 const silentIntervalsMax = 10;
 const idleIntervalsMax = 60;
 const unsentBytesMax = bufferBytes(64 << 20);
+/** While clients have left this much unread, large unary responses are discarded. Streams have flow control. */
+const unreadBytesMax = bufferBytes(512 << 20);
+const largeResponseBytes = 64 << 10;
 
 interface ForwardedCall {
   readonly number: bigint;
@@ -87,7 +90,9 @@ export class CallTunnel {
     if (call === undefined) return;
     if (kind === CallEventKind.MESSAGE) return this.#replies.message(call.callId, message, wantsWritable);
     this.#forget(call);
-    if (call.isUnary && code === GrpcCode.OK) this.#replies.respond(call.callId, message);
+    if (message.length > largeResponseBytes && pendingReplyBytes() > unreadBytesMax)
+      this.#replies.error(call.callId, new ErrTooManyRequests());
+    else if (call.isUnary && code === GrpcCode.OK) this.#replies.respond(call.callId, message);
     else this.#replies.status(call.callId, Math.min(code, GrpcCode.Unauthenticated), error);
   }
 

@@ -136,6 +136,11 @@ export class Dispatcher {
     this.#forwarder = new CallForwarder({ server, connections, held, resume, logger });
   }
 
+  /** Whether there is no memory for more waiting calls. */
+  get isPaused(): boolean {
+    return this.#server.core.requests.isSaturated || this.#writes.isFull;
+  }
+
   /** Called when the edge has records, or when the server can accept calls again after backpressure. */
   wake(): void {
     if (!this.#writes.isEmpty) this.#releaseWrites();
@@ -171,8 +176,8 @@ export class Dispatcher {
 
   /** Returns false if there was no batch, or if there is no memory for more waiting calls. */
   #dispatchBatch(): boolean {
-    const { requests, leases } = this.#server.core;
-    if (requests.isSaturated || this.#writes.isFull) {
+    const { leases } = this.#server.core;
+    if (this.isPaused) {
       leases.unreadCalls.paused(queuedBytesMax + this.#connections.count * connectionBytesMax);
       return false;
     }

@@ -66,7 +66,8 @@ export class Redirector {
    */
   #keepEndingWatches(): void {
     if (this.#endWatchesTimer !== null) return;
-    const end = (): void => this.#router.endWatches();
+    // A full disk can last for hours, and a waiter that misses its turn blocks all later ones.
+    const end = (): void => this.#router.endWatches(this.#server.core.withdrawal.reason === "disk-full");
     this.#endWatchesTimer = setInterval(end, requestTimeoutMs(this.#server.config)).unref();
     end();
   }

@@ -12,6 +12,7 @@ import { CallEventKind, type CallEvent, type CallEventInit } from "../../proto/i
 import { framedEvent } from "../call-events.js";
 import { servedMethods } from "../grpc/methods.js";
 import type { Call, CallClient, StreamCall } from "./call-client.js";
+import type { UnsentBytes } from "./unsent-bytes.js";
 
 /** Limit on a metadata value in a call record. */
 const metadataBytesMax = 0xffff;
@@ -20,10 +21,15 @@ export class ForwardedCalls {
   readonly #port: MessagePort;
   readonly #client: CallClient;
   readonly #messageBytesMax: number;
+  readonly #unsent: UnsentBytes;
+  /** Bytes that the main thread has not yet reported as written to the connection. */
+  #unsentBytes = 0;
+  #isClosed = false;
   /** The calls in flight, by their number on the connection. */
   readonly #calls = new Map<bigint, { readonly id: number; readonly requests?: StreamCall; writable?(): void }>();
 
-  constructor(port: MessagePort, client: CallClient, messageBytesMax: number) {
+  constructor(port: MessagePort, client: CallClient, unsent: UnsentBytes, messageBytesMax: number) {
+    this.#unsent = unsent;
     this.#port = port;
     this.#client = client;
     this.#messageBytesMax = messageBytesMax;
@@ -31,9 +37,13 @@ export class ForwardedCalls {
 
   /** Handles the connection's events until it closes, and then cancels the remaining calls. */
   serve(): void {
-    this.#port.on("message", (event: CallEvent) => this.#receive(event));
+    this.#port.on("message", (input: CallEvent | number) =>
+      typeof input === "number" ? this.#countUnsent(-input) : this.#receive(input),
+    );
     this.#port.once("close", () => {
       for (const { id } of this.#calls.values()) this.#client.cancel(id, new ErrContextCanceled());
+      this.#countUnsent(-this.#unsentBytes);
+      this.#isClosed = true;
     });
     this.#port.unref();
   }
@@ -91,7 +101,15 @@ export class ForwardedCalls {
   }
 
   #send(event: CallEventInit): void {
+    if (this.#isClosed) return;
     const bytes = copyOf(framedEvent(event));
+    this.#countUnsent(bytes.length);
     this.#port.postMessage(bytes, [bytes.buffer]);
+  }
+
+  /** Large ranges wait while too much is unsent. */
+  #countUnsent(bytes: number): void {
+    this.#unsentBytes += bytes;
+    this.#unsent.change(bytes);
   }
 }

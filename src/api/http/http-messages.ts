@@ -79,7 +79,10 @@ export type ToHttpWorker =
   | { readonly kind: "probed"; readonly result: ProbeResult }
   /** The response to a "metrics", "vars", "profiles" or "read" request. */
   | { readonly kind: "texts"; readonly id: number; readonly texts: readonly string[] }
-  /** The port for the `CallEvent`s that a peer sends on one connection, and for the framed events that it is sent. */
+  /**
+   * The port for one peer's forwarded calls. The worker receives each `CallEvent`, sends framed events, and receives
+   * the size of each of those once it is written.
+   */
   | { readonly kind: "forwardedCalls"; readonly port: MessagePort }
   | { readonly kind: "close" };
 

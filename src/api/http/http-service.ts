@@ -59,6 +59,7 @@ export class HttpService {
   readonly #metricsServer: HttpServer | null;
   readonly #channels: EdgeChannels;
   readonly #counter: GatewayCounter;
+  readonly #unsent = new UnsentBytes({ ...unsentBytesDefaults, report: setGatewayUnsentBytes });
   /** Callbacks of the pending requests to the main thread, by request ID. */
   readonly #pendingRequests = new Map<number, (texts: readonly string[]) => void>();
   #lastRequestId = 0;
@@ -96,7 +97,7 @@ export class HttpService {
       logger,
       messageBytesMax,
       bodyBytesMax: jsonGrowthMax * messageBytesMax,
-      unsent: new UnsentBytes({ ...unsentBytesDefaults, report: setGatewayUnsentBytes }),
+      unsent: this.#unsent,
     };
     const handlers = this.#probes(logger);
     this.#server = new HttpServer({ ...shared, handlers: this.#router(handlers, logger) });
@@ -151,7 +152,7 @@ export class HttpService {
         this.#concurrency.writable(message.id);
         break;
       case "forwardedCalls":
-        new ForwardedCalls(message.port, this.client, this.#data.messageBytesMax).serve();
+        new ForwardedCalls(message.port, this.client, this.#unsent, this.#data.messageBytesMax).serve();
         break;
       case "close":
         this.stop();

@@ -99,7 +99,7 @@ export class HttpThread {
     readEvents(connection, ({ message, token, user, ...event }) =>
       port.postMessage({ ...event, message: copyOf(message), token: copyOf(token), user: copyOf(user) }),
     );
-    port.on("message", (bytes: Uint8Array) => connection.write(bytes));
+    port.on("message", (bytes: Uint8Array) => connection.write(bytes, () => port.postMessage(bytes.length)));
     port.once("close", () => connection.destroy());
     connection.once("close", () => port.close());
   }

@@ -60,7 +60,7 @@ for (const [seen, fromServing, fromWithdrawn = fromServing] of table) {
 
 for (const [health, isDiskFull, expected] of [
   [{ state: "serving" }, false, []],
-  [{ state: "serving" }, true, ["calls"]],
+  [{ state: "serving" }, true, ["calls", "streams"]],
   [{ state: "degraded", reason: "wal-stalled" }, false, []],
   [{ state: "drained", reason: "drained" }, false, []],
   [{ state: "withdrawn", reason: "wal-stalled" }, false, ["calls"]],

@@ -87,16 +87,16 @@ export function nextHealth(current: Health, seen: Observations): Health {
   return seen.storage === null ? { state: "serving" } : { state: "degraded", reason: seen.storage };
 }
 
-/** The calls that can be forwarded to a peer. Streams are watches and lease renewals. */
+/** The calls that can be forwarded to a peer. Streams are those that can last indefinitely, such as watches and locks. */
 export type Traffic = "calls" | "streams";
 
 /**
  * Returns whether a member should forward new calls or streams. A stream stays with its peer, and fails with it, so it
- * is forwarded only if it would be ended here. A member that lags may lack the CPU time to forward.
+ * is forwarded only if it would be ended here or on etcd. A member that lags may lack the CPU time to forward.
  */
 export function forwards(traffic: Traffic, health: Health, isDiskFull: boolean): boolean {
-  if (health.state === "stale") return true;
-  return traffic === "calls" && (isDiskFull || (health.state === "withdrawn" && health.reason !== "lagging"));
+  if (isDiskFull || health.state === "stale") return true;
+  return traffic === "calls" && health.state === "withdrawn" && health.reason !== "lagging";
 }
 
 /**

@@ -69,6 +69,9 @@ test("a client whose only member has a full disk keeps its writes, reads, watch 
   const { full, client, leader } = site;
   const watch = new Watch(client, { key }).responses();
   await watch.next();
+  await leader.put("lock/owner", "");
+  const lock = client.call("/v3lockpb.Lock/Lock", encodeLockRequest({ name: Buffer.from("lock") }));
+  await metricBecomes(full.clientPort, "etcd_debugging_mvcc_watcher_total", 2);
   await site.fill();
   await client.invoke(kvRpc.Put, { key, value: Buffer.from("first") });
   await becomesStale(site);
@@ -80,13 +83,9 @@ test("a client whose only member has a full disk keeps its writes, reads, watch 
   assert.deepEqual(sizes, [5, ...Array.from({ length: 12 }, () => large.length)]);
   assert.equal((await client.invoke(kvRpc.Range, { key })).kvs[0]!.version, 13);
   await assert.rejects(client.invoke(kvRpc.Range, { key, revision: 1000 }), /future revision/);
-  await full.call("KV/Put", { key: base64("lock/owner") });
-
-  const lock = client.call("/v3lockpb.Lock/Lock", encodeLockRequest({ name: Buffer.from("lock") }));
-  const holders = { key: base64("lock/"), range_end: base64("lock0") };
-  await until(async () => (await leader.call("KV/Range", holders))["count"] === "2", "the lock call waits");
-  await leader.call("KV/DeleteRange", { key: base64("lock/owner") });
-  assert.ok((await lock).length > 0);
+  await full.call("KV/DeleteRange", { key: base64("lock/owner") });
+  assert.ok((await lock).length > 0, "the call that waited on the full member gets its turn");
+  assert.ok((await client.call("/v3lockpb.Lock/Lock", encodeLockRequest({ name: key }))).length > 0);
 
   // `etcdctl endpoint health` must not tell an operator to count on this member.
   const probe = client.invoke(kvRpc.Range, { key: Buffer.from("health") }, { deadline: performance.now() + 1000 });
