@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { servedMethods } from "../src/api/grpc/methods.js";
 import { packageRoot } from "../src/platform/base/index.js";
 import { options, type OptionName } from "../src/platform/config/index.js";
-import { definitions } from "../src/platform/metrics/index.js";
+import { definitions, type MetricDefinition } from "../src/platform/metrics/index.js";
 import { readDeclarations } from "./library/declarations.js";
 import { apiReport, referenceSections } from "./library/reference.js";
 
@@ -81,9 +81,15 @@ function rpcTable(): string {
   return `| Service | Methods |\n|---|---|\n${lines.join("\n")}\n`;
 }
 
-function metricList(): string {
-  const names = Object.keys(definitions).map((name) => `\`${name}\``);
-  return `${names.join(", ")}, and Node's own \`nodejs_*\`.\n`;
+/** Returns the table of the metrics that etcd lacks. */
+function metricTable(): string {
+  const lines = Object.entries<MetricDefinition>(definitions)
+    .filter(([, { isExtension }]) => isExtension)
+    .toSorted(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, { kind, labels = [], help }]) => {
+      return `| \`${name}\` | ${kind} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${cell(help)} |`;
+    });
+  return `| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n${lines.join("\n")}\n`;
 }
 
 /**
@@ -93,7 +99,7 @@ function metricList(): string {
 const parts: readonly (readonly [page: string, mark: string, make: () => string])[] = [
   ["configuration", "options", optionTables],
   ["clients", "rpcs", rpcTable],
-  ["monitoring", "metrics", metricList],
+  ["monitoring", "metrics", metricTable],
 ];
 
 /** Returns the page with the text between its markers replaced by `part`. */

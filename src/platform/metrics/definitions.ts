@@ -8,6 +8,8 @@ type MetricKind = "counter" | "gauge" | "histogram";
 export interface MetricDefinition {
   readonly kind: MetricKind;
   readonly help: string;
+  /** True if etcd lacks this metric. docs/monitoring.md lists these, with their help texts. */
+  readonly isExtension?: true;
   readonly labels?: readonly string[];
   /** Upper bounds of the histogram's buckets in ascending order, excluding +Inf. */
   readonly buckets?: readonly number[];
@@ -31,37 +33,48 @@ export const bucketSets = { B14, A20, P16 } as const;
 export const definitions = {
   etcd_audit_lines_dropped_total: {
     kind: "counter",
+    isExtension: true,
     help: "Total number of audit log lines dropped because the destination was too slow or not writable.",
   },
-  etcd_audit_lines_total: { kind: "counter", help: "Total number of lines written to the audit log." },
-  // The backup metrics are etcd-ts extensions.
+  etcd_audit_lines_total: {
+    kind: "counter",
+    isExtension: true,
+    help: "Total number of lines written to the audit log.",
+  },
   etcd_auto_maintenance_blocked: {
     kind: "gauge",
-    help: "1 if automatic maintenance has something to do but cannot do it safely, 0 otherwise.",
+    isExtension: true,
+    help: "1 if a defragmentation or the disarming of NOSPACE is due but cannot be done safely, 0 otherwise. The log output has the reason.",
   },
   etcd_auto_maintenance_defragmentations_total: {
     kind: "counter",
+    isExtension: true,
     help: "The total number of automatic defragmentations of this member, by result (success or failure).",
     labels: ["result"],
   },
   etcd_auto_maintenance_disarms_total: {
     kind: "counter",
+    isExtension: true,
     help: "The total number of requests that automatic maintenance on this member has made to disarm a NOSPACE alarm.",
   },
   etcd_backup_conflict: {
     kind: "gauge",
-    help: "1 if this member is the leader and its backup location holds a conflicting cluster history, 0 otherwise.",
+    isExtension: true,
+    help: "1 if this member is the leader and its backup location also holds a backup series that may be from another lineage, 0 otherwise.",
   },
   etcd_backup_late: {
     kind: "gauge",
+    isExtension: true,
     help: "1 if this member is the leader and its backup is out of date, or if the current leader makes no backups. 0 otherwise.",
   },
   etcd_backup_restorable_timestamp_seconds: {
     kind: "gauge",
+    isExtension: true,
     help: "Unix time in seconds up to which all writes can be restored from the backup. 0 if this member is not the leader.",
   },
   etcd_backup_snapshot_timestamp_seconds: {
     kind: "gauge",
+    isExtension: true,
     help: "Unix time in seconds of the newest snapshot in the backup. 0 if this member is not the leader.",
   },
   etcd_cluster_version: {
@@ -99,7 +112,7 @@ export const definitions = {
   },
   etcd_debugging_mvcc_compact_revision: {
     kind: "gauge",
-    help: "Revision before which the history has been discarded.",
+    help: "Revision before which the revision history has been discarded.",
   },
   etcd_debugging_mvcc_current_revision: { kind: "gauge", help: "Latest revision that this member has applied." },
   etcd_debugging_mvcc_db_compaction_keys_total: {
@@ -203,6 +216,7 @@ export const definitions = {
   },
   etcd_disk_space_low: {
     kind: "gauge",
+    isExtension: true,
     help: "1 if the disk is too full for this member to accept writes, 0 otherwise.",
   },
   etcd_disk_wal_fsync_duration_seconds: {
@@ -218,23 +232,28 @@ export const definitions = {
   },
   etcd_divergence_detected: {
     kind: "gauge",
+    isExtension: true,
     help: "1 if this member rejects client requests because its data differs from that of its peers, 0 otherwise.",
   },
   etcd_divergence_history_info: {
     kind: "gauge",
-    help: "Always 1. The label is the identity of this member's history, and is empty until it has one.",
+    isExtension: true,
+    help: "Always 1. The label is the ID of this member's lineage, and is empty until the member has one.",
     labels: ["identity"],
   },
   etcd_divergence_peers: {
     kind: "gauge",
-    help: "The number of peers that differ from this member or are quarantined.",
+    isExtension: true,
+    help: "Number of peers whose data differs from this member's, or that are quarantined.",
   },
   etcd_divergence_quarantined: {
     kind: "gauge",
-    help: "1 if this member has stopped taking part in Raft because a quorum differs from it, 0 otherwise.",
+    isExtension: true,
+    help: "1 if this member has stopped taking part in Raft because its data differs from that of a quorum, 0 otherwise.",
   },
   etcd_divergence_verified_index: {
     kind: "gauge",
+    isExtension: true,
     help: "The highest Raft index at which a peer is known to have had the same state as this member.",
   },
   etcd_grpc_proxy_cache_hits_total: {
@@ -267,7 +286,7 @@ export const definitions = {
   },
   etcd_mvcc_db_total_size_in_use_in_bytes: {
     kind: "gauge",
-    help: "Bytes of the database that hold data, including history that has not been compacted.",
+    help: "Bytes of the database that hold data, including old revisions that have not been compacted.",
   },
   etcd_mvcc_delete_total: {
     kind: "counter",
@@ -280,7 +299,7 @@ export const definitions = {
   },
   etcd_mvcc_hash_rev_duration_seconds: {
     kind: "histogram",
-    help: "Seconds taken to hash the key history up to a revision, as for a HashKV call.",
+    help: "Seconds taken to hash the revision history up to a revision, as for a HashKV call.",
     buckets: exponentialBuckets(0.01, 15),
   },
   etcd_mvcc_put_total: {
@@ -330,6 +349,7 @@ export const definitions = {
   },
   etcd_network_peer_relayed: {
     kind: "gauge",
+    isExtension: true,
     help: "1 if messages to this peer pass through another member because the direct link is broken, 0 otherwise.",
     labels: ["To"],
   },
@@ -393,40 +413,48 @@ export const definitions = {
   },
   etcd_contained_prefix: {
     kind: "gauge",
+    isExtension: true,
     help: "1 for each key prefix under which --contain-growth rejects puts.",
     labels: ["prefix"],
   },
   etcd_contained_requests_total: {
     kind: "counter",
+    isExtension: true,
     help: "Total number of requests that --contain-growth has rejected.",
   },
   etcd_largest_prefix_bytes: {
     kind: "gauge",
+    isExtension: true,
     help: "Total bytes of the current keys and values under each of the 20 largest prefixes. Requires --contain-growth.",
     labels: ["prefix"],
   },
   etcd_prefix_quota: {
     kind: "gauge",
+    isExtension: true,
     help: "Quota of a key prefix: the maximum number of keys (of=keys) or total bytes of keys and values (of=bytes).",
     labels: ["prefix", "of"],
   },
   etcd_prefix_quota_refused_requests_total: {
     kind: "counter",
+    isExtension: true,
     help: "Total number of requests rejected because they would have exceeded the quota of a key prefix.",
     labels: ["prefix"],
   },
   etcd_prefix_usage: {
     kind: "gauge",
+    isExtension: true,
     help: "Current usage of a key prefix with a quota: the number of keys (of=keys) or total bytes of keys and values (of=bytes).",
     labels: ["prefix", "of"],
   },
   etcd_rate_limited_requests_total: {
     kind: "counter",
+    isExtension: true,
     help: "Total number of requests that exceeded a prefix or user rate limit, by outcome (delayed or refused).",
     labels: ["limit", "outcome"],
   },
   etcd_server_apply_commits_index: {
     kind: "gauge",
+    isExtension: true,
     help: "Index of the last Raft entry that this member has applied. Legacy alias of etcd_server_proposals_applied_total.",
   },
   etcd_server_apply_duration_seconds: {
@@ -442,6 +470,7 @@ export const definitions = {
   },
   etcd_server_commits_total: {
     kind: "counter",
+    isExtension: true,
     help: "Number of Raft entries that this member knows to be committed. Legacy alias of etcd_server_proposals_committed_total.",
   },
   etcd_server_feature_enabled: {
@@ -478,6 +507,7 @@ export const definitions = {
   etcd_server_is_learner: { kind: "gauge", help: "1 while this member replicates without a vote, 0 otherwise." },
   etcd_server_leader_commits_index: {
     kind: "gauge",
+    isExtension: true,
     help: "The leader's commit index, as last known to this member.",
   },
   etcd_server_leader_changes_seen_total: {
@@ -543,11 +573,13 @@ export const definitions = {
   },
   etcd_server_stale_snapshots_total: {
     kind: "counter",
+    isExtension: true,
     help: "The total number of snapshots for clients that may be stale, because this member could not reach a quorum.",
   },
   etcd_server_storage_degraded: {
     kind: "gauge",
-    help: "1 if this member's storage has this problem, 0 otherwise. The member may still serve all requests.",
+    isExtension: true,
+    help: "1 if this member's storage has the problem that the label names, 0 otherwise. The member may still serve all requests.",
     labels: ["reason"],
   },
   etcd_server_version: {
@@ -557,7 +589,8 @@ export const definitions = {
   },
   etcd_server_withdrawn: {
     kind: "gauge",
-    help: "1 if this member has withdrawn from service for this reason, 0 otherwise.",
+    isExtension: true,
+    help: "1 if this member has withdrawn from service for the reason that the label names, 0 otherwise.",
     labels: ["reason"],
   },
   etcd_snap_db_fsync_duration_seconds: {
@@ -570,14 +603,15 @@ export const definitions = {
     help: "Seconds taken to receive a snapshot from a peer into a file, including the flush.",
     buckets: exponentialBuckets(0.1, 10),
   },
-  // This metric is an etcd-ts extension.
   etcd_tls_certificate_expiration_timestamp_seconds: {
     kind: "gauge",
+    isExtension: true,
     help: "Unix time in seconds of the earliest expiry among the certificates or revocation lists in a TLS file.",
     labels: ["file"],
   },
   etcd_wal_fsync_duration_seconds: {
     kind: "histogram",
+    isExtension: true,
     help: "Latency distribution of WAL fsync calls. Legacy alias of etcd_disk_wal_fsync_duration_seconds.",
     buckets: B14,
   },

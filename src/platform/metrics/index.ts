@@ -11,7 +11,7 @@
  *   registry.onCollect(() => size.set(backend.sizes().total));     // reads an external value at each scrape
  *   mergeTexts([registry.text(), await apply.metrics()]);
  */
-export { bucketSets, definitions } from "./definitions.js";
+export { bucketSets, definitions, type MetricDefinition } from "./definitions.js";
 export { GrpcSeries } from "./grpc-series.js";
 export { addProcessMetrics, openFilesMax, ProcessMetrics } from "./process-metrics.js";
 export { Histogram, mergeTexts, Metric, Registry, Value } from "./registry.js";
