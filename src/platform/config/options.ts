@@ -152,17 +152,17 @@ export const options = {
   "adopt-etcd-data-dir": boolean({
     section: "member",
     default: true,
-    help: "Convert a data directory in etcd's format at startup. If false, exit instead. (etcd-ts extension)",
+    help: "If etcd wrote the data directory, convert it to the format of etcd-ts at startup. If false, the member exits instead, and you convert it with etcdutl convert. (etcd-ts extension)",
   }),
   "snapshot-count": integer({
     section: "member",
     default: 10000,
-    help: "Number of applied Raft entries that triggers a snapshot and truncation of the Raft log. 0 selects the default.",
+    help: "Number of Raft entries that the member applies between two truncations of its Raft log. 0 selects the default.",
   }),
   "snapshot-catchup-entries": integer({
     section: "member",
     default: 5000,
-    help: "Number of Raft entries retained before a snapshot, so that slow followers can catch up without one.",
+    help: "Number of applied Raft entries that the member keeps when it truncates its Raft log. A follower that is further behind needs a snapshot of the whole database.",
   }),
   "heartbeat-interval": milliseconds({
     section: "member",
@@ -249,7 +249,7 @@ export const options = {
   "auto-maintenance": boolean({
     section: "member",
     default: false,
-    help: "Defragment the database when enough of it is free, and disarm NOSPACE once every member is safely below its quota. Never compacts. (etcd-ts extension)",
+    help: "Defragment the database automatically when much of its file is free space, and disarm the NOSPACE alarm once every member is at or below 90% of its quota. This never compacts the revision history. (etcd-ts extension)",
   }),
   "max-txn-ops": integer({
     section: "member",
@@ -270,12 +270,12 @@ export const options = {
   "prefix-rates": extensionList({
     section: "member",
     default: [],
-    help: "Maximum key-value requests per second by key prefix, such as /shop/=100. Further requests wait. (etcd-ts extension)",
+    help: "Comma-separated limits on the key-value requests per second that this member serves under a key prefix, such as /shop/=100. A request above the limit waits for up to a second, and is rejected if that is not enough. (etcd-ts extension)",
   }),
   "user-rates": extensionList({
     section: "member",
     default: [],
-    help: "Maximum key-value requests per second by user, such as alice=100. Further requests wait. (etcd-ts extension)",
+    help: "Comma-separated limits on the key-value requests per second that this member serves for a user, such as alice=100. A request above the limit waits for up to a second, and is rejected if that is not enough. (etcd-ts extension)",
   }),
   "grpc-keepalive-min-time": duration({
     section: "member",
@@ -313,7 +313,7 @@ export const options = {
   "node-http-server": boolean({
     section: "member",
     default: false,
-    help: "Serve HTTP/1.1 with the server of Node.js, and never load uWebSockets.js. (etcd-ts extension)",
+    help: "Serve the JSON gateway, metrics and health checks with the HTTP server of Node.js instead of the faster uWebSockets.js, which is then not loaded. (etcd-ts extension)",
   }),
   "raft-read-timeout": duration({
     section: "member",
@@ -338,7 +338,7 @@ export const options = {
   "initial-advertise-peer-urls": urls({
     section: "clustering",
     default: parseUrls("http://localhost:2380"),
-    help: "Comma-separated URLs at which its peers reach this member. Stored when it first joins; change them later with etcdctl member update.",
+    help: "Comma-separated URLs at which the other members reach this one. The cluster stores them when the member joins; to change them later, use etcdctl member update.",
   }),
   "initial-cluster": text({
     section: "clustering",
@@ -371,37 +371,37 @@ export const options = {
   "auto-withdraw": boolean({
     section: "clustering",
     default: true,
-    help: "Move clients to the other members while this one cannot respond and they can. (etcd-ts extension)",
+    help: "If this member cannot serve requests but the rest of the cluster can, fail its readiness check, and forward its calls or move its clients to the other members. (etcd-ts extension)",
   }),
   "withdraw-when-isolated": boolean({
     section: "clustering",
     default: false,
-    help: "Also move clients away, and end their watches, while no peer responds, although the whole cluster may be down. (etcd-ts extension)",
+    help: "Also withdraw from service, as with --auto-withdraw, when this member can reach none of its peers. It then ends its clients' watches, even if the whole cluster is down and they have no other member to use. (etcd-ts extension)",
   }),
   "divergence-check": boolean({
     section: "clustering",
     default: true,
-    help: "Compare this member's history and state with its peers continuously, and stop serving if they differ. (etcd-ts extension)",
+    help: "Continuously compare this member's data, and the lineage of its Raft log, with those of its peers. Stop serving clients if they differ. (etcd-ts extension)",
   }),
   "rejoin-after-loss": boolean({
     section: "clustering",
     default: false,
-    help: "If this member has lost its WAL or all its data, remove it from the cluster and rejoin as a new member. (etcd-ts extension)",
+    help: "If this member starts after losing its WAL or all of its data, it removes its old ID from the cluster and joins again as a new member. (etcd-ts extension)",
   }),
   "wait-for-peers": boolean({
     section: "clustering",
     default: false,
-    help: "Without data, wait until this member can rejoin its cluster, or until all members of --initial-cluster confirm that there is none. Requires --rejoin-after-loss. (etcd-ts extension)",
+    help: "If this member starts without data, do not assume that the cluster is new. Wait until it can join the existing cluster, or until every other member of --initial-cluster confirms that no cluster has formed yet. Requires --rejoin-after-loss. (etcd-ts extension)",
   }),
   "check-membership": boolean({
     section: "clustering",
     default: false,
-    help: "Refuse to start on data whose peer URLs differ from --initial-cluster or, without --expected-history, whose cluster has another size. Requires --wait-for-peers. (etcd-ts extension)",
+    help: "Refuse to start on a data directory that was copied from another cluster or left over from one. The stored peer URLs of this member must match --initial-cluster. Unless --expected-history is set, so must the number of members. Requires --wait-for-peers. (etcd-ts extension)",
   }),
   "expected-history": text({
     section: "clustering",
     default: "",
-    help: "Identity of the existing cluster, from the metric etcd_divergence_history_info, or any. The member never bootstraps, rejects data of another history, and can be added again after its removal. Requires --check-membership. (etcd-ts extension)",
+    help: 'ID of the lineage ("history") that this member\'s data must belong to. Copy it from the label of the metric etcd_divergence_history_info on a running member, or use the value any to accept every lineage. With either value, a member without data never forms a new cluster. With an ID, a member that was removed from the cluster moves its data to member.lost, so that you can add it again. Requires --check-membership. (etcd-ts extension)',
   }),
   "pre-vote": boolean({
     section: "clustering",
@@ -417,7 +417,7 @@ export const options = {
   "auto-compaction-retention": text({
     section: "clustering",
     default: "0",
-    help: "Amount of key history that auto-compaction retains: a duration such as 30m (a bare number means hours), or a number of revisions in revision mode. 0 disables auto-compaction.",
+    help: "How much revision history automatic compaction keeps: a duration such as 30m (a bare number means hours), or a number of revisions in revision mode. 0 disables automatic compaction.",
   }),
   "v2-deprecation": choice({
     section: "clustering",
@@ -488,7 +488,7 @@ export const options = {
     section: "security",
     yaml: ["client-transport-security", "skip-client-san-verification"],
     default: false,
-    help: "On --listen-metrics-urls, skip checking that a client certificate's SANs match the client's address. etcd has this setting only in its configuration file. (etcd-ts extension)",
+    help: "On --listen-metrics-urls, accept a client certificate even if its subject alternative names do not match the address that the client connects from. etcd has this setting only in its configuration file. (etcd-ts extension)",
   }),
   "auto-tls": boolean({
     section: "security",
@@ -560,7 +560,7 @@ export const options = {
     section: "security",
     yaml: ["peer-transport-security", "skip-client-san-verification"],
     default: false,
-    help: "Skip checking that a peer certificate's SANs match the address that the peer connects from.",
+    help: "Accept a peer certificate even if its subject alternative names do not match the address that the peer connects from.",
   }),
   "self-signed-cert-validity": integer({
     section: "security",
@@ -607,7 +607,7 @@ export const options = {
   "auth-root-password-file": text({
     section: "auth",
     default: "",
-    help: "If authentication is disabled at startup, enable it before serving clients. Creates the user root with the password in this file, unless it exists. (etcd-ts extension)",
+    help: "If authentication is disabled at startup, enable it before serving clients. If the user root does not exist, create it with the password in this file. (etcd-ts extension)",
   }),
   "auth-token-ttl": integer({
     section: "auth",
@@ -660,7 +660,7 @@ export const options = {
   "log-rotation-config-json": text({
     section: "logging",
     default: '{"maxsize":100,"maxage":0,"maxbackups":0,"localtime":false,"compress":false}',
-    help: "Settings for --enable-log-rotation, as JSON: maxsize (file size in MB), maxage (days to retain) and maxbackups (files to retain; for both, 0 is unlimited), localtime (local time in file names) and compress (gzip).",
+    help: "Settings for --enable-log-rotation, as JSON. maxsize is the file size in MB. maxage is the number of days and maxbackups the number of files to keep, where 0 is unlimited. localtime puts local time in file names, and compress gzips old files.",
   }),
   "audit-log": text({
     section: "logging",
@@ -800,17 +800,17 @@ export const options = {
   "force-new-cluster": boolean({
     section: "unsafe",
     default: false,
-    help: "Keep this member's data, but drop all its peers from the membership, so that it has a quorum alone. Stop all other members first.",
+    help: "Keep this member's data, but remove all other members from the cluster, so that it has a quorum alone. Stop all other members first.",
   }),
   "force-new-cluster-keep-wal": boolean({
     section: "unsafe",
     default: false,
-    help: "With --force-new-cluster, also keep the WAL entries that this member does not know to be committed. (etcd-ts extension)",
+    help: "With --force-new-cluster, also apply the last entries of the WAL, which this member does not know to be committed and would otherwise discard. They can include writes that the cluster has acknowledged. (etcd-ts extension)",
   }),
   "discard-v2-data": boolean({
     section: "unsafe",
     default: false,
-    help: "Adopt a data directory of etcd even if it has data in the v2 store, which is not converted. (etcd-ts extension)",
+    help: "Convert a data directory that etcd wrote even if it holds v2 keys, users or roles. These are not carried over. (etcd-ts extension)",
   }),
   "unsafe-no-fsync": boolean({
     section: "unsafe",
