@@ -60,7 +60,7 @@ export const definitions = {
   etcd_backup_conflict: {
     kind: "gauge",
     isExtension: true,
-    help: "1 if this member is the leader and its backup location also holds a backup series that may be from another lineage, 0 otherwise.",
+    help: "1 if this member is the leader and its backup location holds a backup series that this cluster cannot continue, such as one of another lineage, 0 otherwise.",
   },
   etcd_backup_late: {
     kind: "gauge",
