@@ -179,9 +179,19 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'etcd_contained_prefix{job="etcd-a",instance="1",prefix="/a/"}', values: "1x5" }
+      - { series: 'etcd_growing_prefix{job="etcd-b",instance="1",prefix="/b/"}', values: "1x5" }
     alert_rule_test:
+      - alertname: EtcdPrefixGrowing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd-b, prefix: /b/ }
+            exp_annotations:
+              summary: "etcd-b is above 80% of its quota, and most of its newest data is under /b/"
+              description: "No writes are rejected yet. Check the client that writes there."
       - alertname: EtcdPrefixContained
         eval_time: 1m
         exp_alerts:
           - exp_labels: { severity: critical, job: etcd-a, prefix: /a/ }
-            exp_annotations: { summary: "etcd-a rejects puts under /a/, which is filling the database" }
+            exp_annotations:
+              summary: "etcd-a rejects puts under /a/, which is filling the database"
+              description: "The database is at its quota. NOSPACE follows when other clients have used up the reserve."

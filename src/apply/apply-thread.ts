@@ -25,7 +25,7 @@ import {
 } from "../storage/mvcc/index.js";
 import { GrowthMonitor } from "./growth/growth-monitor.js";
 import { addLargestPrefixes } from "./growth/largest-prefixes.js";
-import { quotaBytesOf } from "./write/quota.js";
+import { containedFileFactor, quotaBytesOf } from "./write/quota.js";
 import { AlarmStore } from "./write/alarm-store.js";
 import { TenantStore } from "./write/tenant-store.js";
 import { Applier, type ApplierOptions } from "./write/applier.js";
@@ -123,6 +123,7 @@ export class ApplyThread {
   readonly #calls: Calls;
   readonly #auth: AuthStore;
   readonly #sampler: StateSampler;
+  readonly #growth: GrowthMonitor | undefined;
   #failed = false;
 
   /**
@@ -183,8 +184,8 @@ export class ApplyThread {
     this.#backend = backend;
     this.#auth = opened.auth;
     this.#store = store;
-    store.writeListener = dependencies.writeListener;
-    if (init.containGrowth === true) monitorGrowth(init, dependencies, opened);
+    this.#growth = init.containGrowth === true ? monitorGrowth(init, dependencies, store) : undefined;
+    store.writeListener = this.#growth ?? dependencies.writeListener;
     const shared = sharedParts(init, dependencies, opened);
     const { auth, authorizer, replies } = shared;
     auth.initialize();
@@ -289,8 +290,8 @@ export class ApplyThread {
       }
       case "sizes": {
         const compaction = { compactRevision: this.#store.compactRevision, isCompacting: this.#compactor.isRunning };
-        const prefixBytes = message.prefixes.map((prefix) => this.#store.usageOf(prefix).bytes);
-        const sizes = { ...this.#backend.sizes(0), ...compaction, revision: this.#store.currentRevision, prefixBytes };
+        const growth = message.restriction === undefined ? undefined : this.#growth?.growth(message.restriction);
+        const sizes = { ...this.#backend.sizes(0), ...compaction, growth };
         this.#dependencies.post({ type: "sizes", sizes });
         return false;
       }
@@ -396,12 +397,11 @@ function sharedParts(init: ApplyInit, { clock, logger }: ApplyDependencies, open
   };
 }
 
-function monitorGrowth(init: ApplyInit, dependencies: ApplyDependencies, { store, backend }: OpenedState): void {
-  const { registry, schedule, post } = dependencies;
+function monitorGrowth(init: ApplyInit, dependencies: ApplyDependencies, store: MvccStore): GrowthMonitor {
+  const { registry, schedule } = dependencies;
   const quotaBytes = quotaBytesOf(init.quotaBackendBytes);
   addLargestPrefixes(registry, store);
-  if (quotaBytes !== Infinity)
-    store.writeListener = new GrowthMonitor({ store, backend, quotaBytes, prng: prngOf(dependencies), schedule, post });
+  return new GrowthMonitor({ store, quotaBytes, prng: prngOf(dependencies), schedule });
 }
 
 function newCompactor(
@@ -459,13 +459,15 @@ function yieldFunction({ schedule }: ApplyDependencies): () => Promise<void> {
 }
 
 function newApplier(
-  { warningApplyDurationMs, leaseCheckpointPersist }: ApplyInit,
+  { warningApplyDurationMs, leaseCheckpointPersist, quotaBackendBytes, containGrowth }: ApplyInit,
   { reply, post, limits }: ApplyDependencies,
   parts: SharedParts & { readonly compactor: Compactor; readonly sampler: StateSampler },
 ): Applier {
   return new Applier({
     ...parts,
     ...limits?.applier,
+    // With containment, the member that proposes a write decides whether it may exceed the quota.
+    quotaBackendBytes: quotaBytesOf(quotaBackendBytes) * (containGrowth === true ? containedFileFactor : 1),
     send: reply,
     warningApplyDurationMs,
     leaseCheckpointPersist,

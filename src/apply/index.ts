@@ -44,6 +44,8 @@ export type {
   TenantState,
   ApplyInit,
   DatabaseSizes,
+  Growth,
+  Restriction,
   FromApply,
   ProfileResponse,
   RebuildRequest,
@@ -53,5 +55,5 @@ export type {
 } from "./messages/control.js";
 export { ApplyThread, type ApplyLimits, type BackendEvents } from "./apply-thread.js";
 export { anonymousCaller, callersMax, invalidTokenCaller } from "./requests/authorizer.js";
-export { bytesOfLatin1, isSpecific, sharedLength, withoutCounter } from "./growth/prefixes.js";
-export { Quota, quotaBytesOf, requestCost } from "./write/quota.js";
+export { bytesOfLatin1, isSpecific } from "./growth/prefixes.js";
+export { containedFileFactor, Quota, quotaBytesOf, requestCost } from "./write/quota.js";

@@ -1,9 +1,11 @@
 /** Tests --contain-growth. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, rmSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
+import { promisify } from "node:util";
 import { connect, type Client } from "../../src/client/library/index.js";
 import {
   base64,
@@ -17,8 +19,14 @@ import {
   until,
   type ClusterMember,
 } from "../support/index.js";
+import { blocksOf } from "./cluster/operator.js";
+import { ownEtcdctl } from "./own-etcdctl.js";
 
-const quota = `--quota-backend-bytes=${16 << 20}`;
+const quotaBytes = 16 << 20;
+/** A commit after every change keeps the size current, so that a flood stops close to the quota. */
+const flags = [`--quota-backend-bytes=${quotaBytes}`, "--backend-batch-limit=1", "--unsafe-no-fsync"];
+/** The key of a client that does not flood. */
+const otherKey = "/other/key";
 /** With its key, it fills four pages, so the quota holds about 1,000. */
 const value = "v".repeat(16_000);
 const noSpace = "etcdserver: mvcc: database space exceeded";
@@ -26,10 +34,11 @@ const containing = (prefix: string): string => `${noSpace}: keys that begin with
 const ours = [...ourCommand(), "--contain-growth"];
 
 async function start(t: TestContext, commands = [ours]): Promise<[Client, ClusterMember, Cluster]> {
-  const cluster = await Cluster.start(commands, [quota, "--unsafe-no-fsync", ...stableLeaderFlags]);
+  const cluster = await Cluster.start(commands, [...flags, ...stableLeaderFlags]);
   t.after(() => cluster.stop());
   const client = await connect({ endpoints: `127.0.0.1:${cluster.members[0]!.clientPort}`, timeoutMs: hangMs });
   t.after(() => client.close());
+  await client.put(otherKey, "");
   return [client, cluster.members[0]!, cluster];
 }
 
@@ -47,88 +56,139 @@ const alarmsOf = async (member: ClusterMember): Promise<unknown> =>
   (await member.call("Maintenance/Alarm"))["alarms"] ?? [];
 
 async function compact(client: Client, member: ClusterMember): Promise<void> {
-  await member.call("KV/Compact", { revision: String(await client.put("other", "")), physical: true });
+  await member.call("KV/Compact", { revision: String(await client.put(otherKey, "")), physical: true });
 }
 
-test("only the flooded prefix is restricted, also after a restart, until there is room", async (t) => {
+const metricOf = (member: ClusterMember, name: string, prefix: string): Promise<number> =>
+  readMetric(member.clientPort, `${name}\\{prefix="${prefix}"\\}`);
+
+const inUseBytesOf = async (member: ClusterMember): Promise<number> => Number((await member.status())["dbSizeInUse"]);
+
+test("a workload that fits the quota is warned about but not restricted, although its file is larger", async (t) => {
   const [client, member] = await start(t);
-  assert.equal(await flood(client, (i) => `/large/${i}`, 500), null);
+  // Each value takes two pages here, and about 4,300 bytes in etcd.
+  for (let i = 0; i < (0.97 * quotaBytes) / 4300; i++) await client.put(`/import/${i}`, value.slice(0, 4200));
+  assert.ok(statSync(join(member.dataDir, "member", "snap", "db")).size > 1.5 * quotaBytes);
+  await member.member!.waitForLog("the database is near its quota");
+  assert.equal(await metricOf(member, "etcd_growing_prefix", "/import/"), 1);
+});
+
+test("the flooded prefix is restricted at the quota, until the database is just below it again", async (t) => {
+  const [client, member] = await start(t);
+  assert.equal(await flood(client, (i) => `/large/${i}`, 700), null);
   assert.equal(await flood(client, (i) => `/flood/${i}`), containing("/flood/"));
+  assert.ok((await inUseBytesOf(member)) >= quotaBytes);
   await member.member!.waitForLog("a prefix is filling the database");
-  const metric = (name: string, prefix: string): Promise<number> =>
-    readMetric(member.clientPort, `${name}\\{prefix="${prefix}"\\}`);
-  assert.equal(await metric("etcd_contained_prefix", "/flood/"), 1);
-  assert.equal(await metric("etcd_largest_prefix_bytes", "/large/"), 500 * (value.length + 10) - 110);
+  assert.equal(await metricOf(member, "etcd_contained_prefix", "/flood/"), 1);
+  assert.equal(await metricOf(member, "etcd_largest_prefix_bytes", "/large/"), 700 * (value.length + 10) - 110);
   assert.equal(await readMetric(member.clientPort, "etcd_contained_requests_total"), 1);
 
-  assert.equal(await flood(client, (i) => `/large/${i}`, 20), null);
+  assert.equal(await flood(client, (i) => `/large/${i}`, 50), null);
   const key = base64("/flood/0");
   const nested = { success: [{ request_txn: { failure: [{ request_put: { key } }] } }] };
   await assert.rejects(member.call("KV/Txn", nested), /are filling the database/);
   await member.call("KV/Txn", { success: [{ request_delete_range: { key } }], failure: [{ request_range: { key } }] });
   await member.call("Lease/LeaseGrant", { TTL: "3600" });
 
+  await compact(client, member);
+  const excess = ((await inUseBytesOf(member)) - 0.97 * quotaBytes) / value.length;
+  for (let i = 0; i < excess; i++) await member.call("KV/DeleteRange", { key: base64(`/large/${i}`) });
+  await assert.rejects(member.call("KV/Put", { key }), /are filling the database/);
+  await compact(client, member);
+  assert.ok((await inUseBytesOf(member)) > 0.95 * quotaBytes);
+  await member.call("KV/Put", { key });
+  await member.member!.waitForLog("the database has room again");
+  assert.equal(await metricOf(member, "etcd_contained_prefix", "/flood/"), Number.NaN);
+  assert.deepEqual(await alarmsOf(member), []);
+});
+
+test("a key's old revisions count, a restart keeps the restriction, and a second flood ends in NOSPACE", async (t) => {
+  const [client, member] = await start(t);
+  assert.equal(await flood(client, () => "run8status"), containing("run8status"));
   await until(() => existsSync(join(member.dataDir, "member", "contained-prefixes")), "the restriction is saved");
   await member.member!.stop();
   await member.relaunch().ready();
-  await assert.rejects(member.call("KV/Put", { key }), /are filling the database/);
+  await assert.rejects(member.put("run8status", ""), /are filling the database/);
+  assert.equal(await flood(client, (i) => `second${i}`, 80), null);
+  assert.equal(await flood(client, (i) => `second${i}`, 1000), noSpace);
+  assert.notDeepEqual(await alarmsOf(member), []);
+});
 
-  await member.call("KV/DeleteRange", { key, range_end: base64("/flood0") });
+test("deleting a flood of long keys at once does not use the reserve", async (t) => {
+  const [client, member] = await start(t);
+  await assert.rejects(async () => {
+    for (let i = 0; ; i++) await client.put(`/flood/${i}/${value}`, "");
+  }, /are filling the database/);
+  await member.call("KV/DeleteRange", { key: base64("/flood/"), range_end: base64("/flood0") });
+  assert.equal(await flood(client, (i) => `/others/${i}`, 50), null);
+  await until(async () => (await inUseBytesOf(member)) > 1.9 * quotaBytes, "the size has doubled");
+  assert.equal(await flood(client, (i) => `/others/${i}`, 20), null);
   await compact(client, member);
-  await member.member!.waitForLog("the database has room again");
-  await member.call("KV/Put", { key });
-  assert.equal(await metric("etcd_contained_prefix", "/flood/"), Number.NaN);
+  await client.put("/flood/0", "");
   assert.deepEqual(await alarmsOf(member), []);
-});
-
-test("the history of one overwritten key counts, and a second flood gets only half of the reserve", async (t) => {
-  const [client, member] = await start(t);
-  assert.equal(await flood(client, () => "run8status"), containing("run8status"));
-  assert.equal(await flood(client, (i) => `run9item${i}`), containing("run"));
-  assert.equal(await flood(client, () => "other", 10), null);
-  assert.deepEqual(await alarmsOf(member), []);
-  assert.ok((await readMetric(member.clientPort, 'etcd_largest_prefix_bytes\\{prefix="run"\\}')) > 1e6);
-});
-
-test("floods inside two numbered directories do not restrict the rest of those directories", async (t) => {
-  const [client] = await start(t);
-  for (const prefix of ["/cluster1/pods/", "/cluster2/events/"])
-    assert.equal(await flood(client, (i) => prefix + i), containing(prefix));
-  await client.put("/cluster1/leases/node", "");
-});
-
-test("steady overwriting that compactions keep up with is not restricted in a nearly full database", async (t) => {
-  const [client, member] = await start(t);
-  assert.equal(await flood(client, () => randomUUID(), 830), null);
-  for (let round = 0; round < 8; round++) {
-    assert.equal(await flood(client, () => "/heartbeat", 30), null);
-    await compact(client, member);
-  }
-});
-
-test("a restriction ends when its prefix is cleaned up, even if other keys have taken the room", async (t) => {
-  const [client, member] = await start(t);
-  assert.equal(await flood(client, () => randomUUID(), 780), null);
-  assert.equal(await flood(client, () => "/status"), containing("/status"));
-  assert.equal(await flood(client, () => randomUUID(), 75), null);
-  await compact(client, member);
-  await member.member!.waitForLog("the database has room again");
-  await client.put("/status", "");
 });
 
 test("growth without a responsible prefix raises NOSPACE, as in etcd", async (t) => {
   const [client, member] = await start(t);
-  assert.equal(await flood(client, (i) => `/app/${"abc"[i % 3]}/${i}`), noSpace);
+  assert.equal(await flood(client, () => randomUUID(), 2000), noSpace);
   assert.notDeepEqual(await alarmsOf(member), []);
 });
 
-etcdTest(
-  "writes that an etcd member accepts under a restricted prefix are applied by all members",
-  async (t, { etcd }) => {
-    const [client, , cluster] = await start(t, [ours, ours, [etcd]]);
-    assert.equal(await flood(client, (i) => `/flood/${i}`), containing("/flood/"));
-    await cluster.members[2]!.call("KV/Put", { key: base64("/flood/etcd") });
-    const { modRevision } = (await client.get("/flood/etcd"))!;
-    assert.equal(new Set(await cluster.hashes(String(modRevision))).size, 1);
-  },
-);
+test("the only application gets etcd's error and alarm", async (t) => {
+  const [client, member] = await start(t);
+  await member.call("KV/DeleteRange", { key: base64(otherKey) });
+  assert.equal(await flood(client, (i) => `/app/${i}`, 2000), noSpace);
+  assert.notDeepEqual(await alarmsOf(member), []);
+});
+
+test("every member restricts the prefix: a follower, a new leader, and one that has not seen the flood", async (t) => {
+  const [client, , cluster] = await start(t, [ours, ours, ours]);
+  assert.equal(await flood(client, (i) => `/large/${i}`, 600), null);
+  assert.equal(await flood(client, (i) => `/flood/${i}`), containing("/flood/"));
+  assert.equal(await flood(client, (i) => `/large/${i}`, 20), null);
+  const leader = await cluster.leader();
+  const [follower, forgetful] = cluster.members.filter((each) => each !== leader) as [ClusterMember, ClusterMember];
+  await forgetful.member!.stop();
+  rmSync(join(forgetful.dataDir, "member", "contained-prefixes"), { force: true });
+  await forgetful.relaunch().ready();
+  await leader.call("Maintenance/MoveLeader", { targetID: await follower.id() });
+  for (const member of cluster.members) {
+    await member.member!.waitForLog("a prefix is filling the database");
+    await member.callWithRetry("KV/Put", { key: base64(otherKey) });
+    await assert.rejects(member.put("/flood/0", ""), /are filling the database/);
+  }
+  assert.deepEqual(await alarmsOf(leader), []);
+});
+
+test("the commands of docs/containment.md print what the page shows", async (t) => {
+  const [client, member] = await start(t);
+  assert.equal(await flood(client, (i) => `/config/${i}`, 300), null);
+  await member.call("KV/DeleteRange", { key: base64(otherKey) });
+  await member.call("KV/Compact", { revision: String(await client.put("/config/last", "")), physical: true });
+  assert.equal(await flood(client, (i) => `/jobs/${i}`), containing("/jobs/"));
+  const lines = (await blocksOf("containment.md", "console")).join("").split("\n");
+  const script = lines.flatMap((line) => (line.startsWith("$ ") ? line.slice(2) : [])).join("\n");
+  const env = {
+    PATH: `${dirname(ownEtcdctl)}:${process.env["PATH"]}`,
+    ETCDCTL_ENDPOINTS: `127.0.0.1:${member.clientPort}`,
+  };
+  const { stdout } = await promisify(execFile)("bash", ["-c", `exec 2>&1\n${script}`], { env });
+  const shapeOf = (output: readonly string[]): string[] =>
+    output.filter((line) => !/^(\$ |\{"level")/.test(line)).map((line) => line.replaceAll(/ *[\d.]+| +/g, " "));
+  assert.deepEqual(shapeOf(stdout.split("\n")), shapeOf(lines), stdout);
+});
+
+/** Checks that a member without containment stops the cluster at its quota, and that no member's data differs. */
+async function checkMixedCluster(t: TestContext, other: readonly string[]): Promise<void> {
+  const [client, member, cluster] = await start(t, [ours, ours, [...other]]);
+  assert.match((await flood(client, (i) => `/flood/${i}`))!, /database space exceeded/);
+  assert.equal(await flood(client, () => otherKey, 1000), noSpace);
+  const otherId = await cluster.members[2]!.id();
+  await until(async () => JSON.stringify(await alarmsOf(member)).includes(otherId), "that member raises the alarm");
+  const { header } = await member.call("KV/Range", { key: base64(otherKey) });
+  assert.equal(new Set(await cluster.hashes((header as { revision: string }).revision)).size, 1);
+}
+
+test("a member without the flag raises NOSPACE", (t) => checkMixedCluster(t, ourCommand()));
+
+etcdTest("an etcd member raises NOSPACE", (t, { etcd }) => checkMixedCluster(t, [etcd]));

@@ -64,7 +64,7 @@ async function shell(script: string): Promise<string> {
 describe("a Kubernetes control plane", () => {
   before(async () => {
     dir = await temporaryDir();
-    const flags = ["--contain-growth", `--quota-backend-bytes=${256 << 20}`, `--backup-to=${join(dir.path, "backup")}`];
+    const flags = ["--contain-growth", `--quota-backend-bytes=${24 << 20}`, `--backup-to=${join(dir.path, "backup")}`];
     cluster = await Cluster.start(Array.from({ length: 3 }, ourCommand), [...flags, ...stableLeaderFlags]);
     await (await cluster.leader()).member!.waitForLog("the backup has a snapshot");
     urls = cluster.members.map(({ clientPort }) => `http://127.0.0.1:${clientPort}`);
@@ -121,24 +121,52 @@ describe("a Kubernetes control plane", () => {
     await until(() => watched.length === 1 + renewals - renewalsBefore, "the watch has every renewal");
   });
 
-  test("keeps working while one custom resource floods its quota", async () => {
+  test("keeps working while one custom resource floods its quota, and can delete the whole flood", async () => {
     await until(async () => (await apiserver.call("GET", widgets).catch(() => null)) !== null, "widgets are served");
-    const widget = { apiVersion: "example.com/v1", kind: "Widget", data: "w".repeat(500_000) };
-    const errors: string[] = [];
-    for (let i = 0; errors.length < 20; i++) {
+    const restricted = /database space exceeded: keys that begin with \\"\/registry\/example.com\/widgets\//;
+    const createWidget = (name: string): Promise<unknown> =>
+      apiserver.call("POST", widgets, {
+        apiVersion: "example.com/v1",
+        kind: "Widget",
+        metadata: { name, finalizers: ["example.com/cleanup"] },
+        data: "w".repeat(300_000),
+      });
+    const names: string[] = [];
+    for (let i = 0; i < names.length + 20; i++) {
       assert.ok(i < 1000, "the flood is not rejected");
-      await create(widgets, `w-${i}`, widget).catch((error: Error) => errors.push(error.message));
+      await createWidget(`w-${i}`).then(
+        () => names.push(`w-${i}`),
+        (error: Error) => assert.match(error.message, restricted),
+      );
       await renewNodeLease();
     }
-    for (const error of errors)
-      assert.match(error, /database space exceeded: keys that begin with \\"\/registry\/example.com\/widgets\//);
-    for (let i = 0; i < 6; i++) {
-      await createPod("default", `pod-${i}`);
-      for (const path of [`namespaces/default/pods/pod-${i}`, `${widgets}/w-${i}`]) {
-        await apiserver.call("DELETE", path);
-        assert.equal(await apiserver.call("GET", path), null);
-      }
-    }
+    await assert.rejects(apiserver.call("PATCH", `${widgets}/w-0`, { data: "changed" }), restricted);
+
+    // This writes every widget again, with a deletionTimestamp.
+    await apiserver.call("DELETE", widgets);
+    await createPod("default", "during-deletion");
+    for (const name of names) await apiserver.call("PATCH", `${widgets}/${name}`, { metadata: { finalizers: null } });
+    assert.deepEqual((await apiserver.call<{ items: unknown[] }>("GET", widgets))!.items, []);
+    await shell(`etcdctl compact --physical ${(await renewNodeLease()).metadata.resourceVersion}`);
+    await until(() => createWidget("new").then(Boolean, () => false), "all members have compacted");
+    assert.equal(await shell("etcdctl alarm list"), "");
+  });
+
+  test("can delete flooding pods that have a grace period", async () => {
+    const pods = "namespaces/default/pods";
+    const createLargePod = (name: string): Promise<unknown> =>
+      apiserver.call("POST", pods, {
+        metadata: { name, annotations: { data: "p".repeat(250_000) } },
+        spec: { nodeName: "node", containers: [{ name: "app", image: "app" }] },
+      });
+    const restricted = /keys that begin with \\"\/registry\/pods\//;
+    await assert.rejects(async () => {
+      for (let i = 0; i < 1000; i++) await createLargePod(`p-${i}`);
+    }, restricted);
+    await apiserver.call("DELETE", `${pods}/p-0`);
+    // This is the kubelet's step.
+    await apiserver.call("DELETE", `${pods}/p-0?gracePeriodSeconds=0`);
+    assert.equal(await apiserver.call("GET", `${pods}/p-0`), null);
     assert.equal(await shell("etcdctl alarm list"), "");
   });
 });

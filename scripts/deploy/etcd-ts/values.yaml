@@ -25,7 +25,8 @@ clusterDomain: cluster.local
 
 persistence:
   # This cannot be changed by an upgrade. If most values exceed 2 kB, allow five times the quota: the database file can
-  # then reach twice the quota, and a snapshot or defragmentation needs a copy.
+  # then reach twice the quota, and a snapshot or defragmentation needs a copy. Containment (docs/containment.md) acts
+  # only while half of the quota is still free on the volume.
   size: 8Gi
   # Default: global.storageClass, or the cluster's default class.
   storageClass: ""

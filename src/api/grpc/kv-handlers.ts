@@ -6,7 +6,13 @@
  * Thread: main. These are the hot path: requests are read in place and never decoded into objects.
  */
 import { GrpcCode, keyIndexFullError, type EtcdError } from "../../proto/errors/index.js";
-import { type DeleteRangeFields, type PutFields, type RangeFields, RequestField } from "../../proto/index.js";
+import {
+  type DeleteRangeFields,
+  type PutFields,
+  type RangeFields,
+  RequestField,
+  type TxnRequest,
+} from "../../proto/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { CallContext } from "./call-context.js";
 import type { Throttle } from "./call-throttle.js";
@@ -40,7 +46,7 @@ export class KvHandlers {
   put(throttle: Throttle): void {
     const { bytes, messageStart, messageEnd } = this.#call.record;
     const error = this.#validator.checkPut(bytes, messageStart, messageEnd);
-    if (!this.requireValidWrite(RequestField.Put, error)) return;
+    if (!this.requireValidWrite(RequestField.Put, error, this.#validator.put)) return;
     if (throttle.admit(firstKey(this.#validator.put)) && this.#writes.admit(this.#call.record))
       this.#call.propose(RequestField.Put);
   }
@@ -55,8 +61,8 @@ export class KvHandlers {
   txn(throttle: Throttle): void {
     const { bytes, messageStart, messageEnd } = this.#call.record;
     const error = this.#validator.checkTxn(bytes, messageStart, messageEnd);
-    if (!this.requireValidWrite(RequestField.Txn, error)) return;
     const { txn } = this.#validator;
+    if (!this.requireValidWrite(RequestField.Txn, error, txn)) return;
     if (!throttle.admit(txn) || (hasPut(txn) && !this.#writes.admit(this.#call.record))) return;
     if (!isTxnReadonly(txn)) this.#call.propose(RequestField.Txn);
     else if (isTxnSerializable(txn)) this.#call.serveLocally();
@@ -66,15 +72,19 @@ export class KvHandlers {
   /**
    * Returns true if the write fits in the space quota and the key index, and passed validation, whose result is `error`.
    * Otherwise fails the call. As in etcd, a quota error takes precedence over every validation error except a parse error.
+   * `request` is the put or transaction, and is read only if it passed validation.
    */
-  requireValidWrite(field: number, error: EtcdError | undefined): boolean {
+  requireValidWrite(field: number, error: EtcdError | undefined, request?: PutFields | TxnRequest): boolean {
     const { callId, bytes, messageStart, messageEnd } = this.#call.record;
-    const { space, keyIndex } = this.#server.core;
+    const { containment, core } = this.#server;
+    const { space, keyIndex } = core;
     const isParsed = error === undefined || error.code !== GrpcCode.Internal;
     // This check comes first, so that a restricted client cannot raise the alarm.
-    const contained = isParsed ? this.#server.containment?.check(field, bytes, messageStart, messageEnd) : undefined;
+    const contained =
+      error === undefined && request ? containment?.check(request, messageEnd - messageStart) : undefined;
     if (contained !== undefined) this.#call.fail(contained);
-    else if (isParsed && space.isOutOfSpace(field, bytes, messageStart, messageEnd)) space.rejectWithNoSpace(callId);
+    else if (isParsed && space.isOutOfSpace(field, bytes, messageStart, messageEnd, containment?.extraBytes))
+      space.rejectWithNoSpace(callId);
     else if (error !== undefined) this.#call.fail(error);
     else if (keyIndex.rejects(field, bytes, messageStart, messageEnd)) this.#call.fail(keyIndexFullError());
     else return true;

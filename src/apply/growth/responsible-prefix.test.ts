@@ -6,17 +6,12 @@ import { responsiblePrefix } from "./responsible-prefix.js";
 const idOf = (i: number): string => createHash("sha1").update(String(i)).digest("base64url");
 const nodeLease = "/registry/leases/kube-node-lease/n1";
 
-/** Returns the first verdict after 200 to 400 writes, with room for 100 more, in a store that also has the keys `quiet`. */
+/** Returns the prefix that can be restricted after 400 writes, in a store that also has the keys `quiet`. */
 function verdict(keyOf: (i: number) => string, quiet = [nodeLease, "compact_rev_key"]): string | null {
-  const samples = Array.from({ length: 400 }, (_, revision) => ({ key: keyOf(revision), revision }));
-  const keys = [...new Set([...quiet, ...samples.map(({ key }) => key)])];
-  const countKeys = (prefix: string): number => keys.filter((key) => key.startsWith(prefix)).length;
-  return (
-    samples
-      .slice(200)
-      .map(({ revision }) => responsiblePrefix(samples.slice(0, revision), 100, countKeys))
-      .find(Boolean) ?? null
-  );
+  const written = Array.from({ length: 400 }, (_, i) => keyOf(i));
+  const keys = [...new Set([...quiet, ...written])];
+  const found = responsiblePrefix(written, (prefix) => keys.filter((key) => key.startsWith(prefix)).length);
+  return found?.isSeparable === true ? found.prefix : null;
 }
 
 test("names the prefix of a flood so that its next keys have it too", () => {
@@ -38,19 +33,11 @@ test("names the prefix of a flood so that its next keys have it too", () => {
     );
 });
 
-test("blames recent growth, and not a larger prefix that has stopped growing", () => {
-  assert.equal(
-    verdict((i) => `app-${i < 180 || i % 9 === 0 ? "large" : "flood"}-${idOf(i)}`),
-    "app-flood-",
-  );
-});
-
 test("does not blame the neighbors of a flood", () => {
-  for (const start of [0, 190])
-    assert.equal(
-      verdict((i) => (i < start ? idOf(i) : `tenant${i % 5 === 4 ? 1 : 2}-${idOf(i)}`)),
-      "tenant2-",
-    );
+  assert.equal(
+    verdict((i) => `tenant${i % 5 === 4 ? 1 : 2}-${idOf(i)}`),
+    "tenant2-",
+  );
 });
 
 test("blames no prefix if the growth is spread out", () => {
@@ -61,11 +48,7 @@ test("blames no prefix if the growth is spread out", () => {
     null,
   );
   assert.equal(
-    verdict((i) => `/registry/${resources[i % 2]}/${idOf(i)}`),
-    null,
-  );
-  assert.equal(
-    verdict((i) => `/app/${resources[i % 3]}/${idOf(i)}`, []),
+    verdict((i) => `/${resources[i % 3]}/${idOf(i)}`),
     null,
   );
 });
@@ -86,10 +69,9 @@ test("never blames Kubernetes' heartbeats, or all of its resources", () => {
   );
 });
 
-test("one large write is not a flood", () => {
-  const samples = Array.from({ length: 300 }, () => ({ key: "large", revision: 2 }));
-  assert.equal(
-    responsiblePrefix(samples, 100, () => 1),
-    null,
+test("names the prefix of the only application, but as one that cannot be restricted", () => {
+  assert.deepEqual(
+    responsiblePrefix(["/app/a", "/app/b", "/app/c"], () => 3),
+    { prefix: "/app/", isSeparable: false },
   );
 });

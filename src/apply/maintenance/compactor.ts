@@ -251,7 +251,8 @@ export class Compactor {
 
   #log(compaction: Compaction, { hash, revision, compactRevision }: KeyValueHash, milliseconds: number): void {
     const { backend, logger } = this.#options;
-    const { total, inUse } = backend.sizes();
+    // This also refreshes the sizes that the main thread receives, so that a restriction ends with the response.
+    const { total, inUse } = backend.sizes(0);
     logger.info("finished scheduled compaction", {
       "compact-revision": revision,
       took: durationText(milliseconds),

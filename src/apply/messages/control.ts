@@ -247,8 +247,6 @@ export type FromApply =
    * respond to the call, unless `callId` is 0.
    */
   | { readonly type: "noSpace"; readonly callId: number }
-  /** The keys under `prefix`, a latin1 string, are filling the quota, of which `freeBytes` remain. */
-  | { readonly type: "runaway"; readonly prefix: string; readonly freeBytes: number }
   | {
       readonly type: "log";
       readonly level: "debug" | "info" | "warn" | "error";
@@ -308,8 +306,8 @@ export type ToApply =
   | { readonly type: "hashAt"; readonly id: number; readonly revision: number }
   /** Requests the hashes stored by compactions. The response is "hashes". */
   | { readonly type: "keptHashes"; readonly id: number }
-  /** Requests the current sizes of the database. The response is "sizes". */
-  | { readonly type: "sizes"; readonly prefixes: readonly Uint8Array[] }
+  /** Requests the current sizes of the database, and its growth unless `restriction` is undefined. The response is "sizes". */
+  | { readonly type: "sizes"; readonly restriction: Restriction | null | undefined }
   /** Requests the samples of the replicated state. The response is "samples". */
   | { readonly type: "samples" }
   /** Requests the hash of root's password. The response is "rootHash". */
@@ -323,9 +321,32 @@ export type ToApply =
 export interface DatabaseSizes extends BackendSizes {
   readonly compactRevision: number;
   readonly isCompacting: boolean;
+  /** Present on request, with --contain-growth. */
+  readonly growth: Growth | undefined;
+}
+
+/** The prefix that holds most of the newest data. */
+export interface ResponsiblePrefix {
+  /** One character per byte. */
+  readonly prefix: string;
+  /** Whether there are other clients that could carry on if the prefix were restricted. */
+  readonly isSeparable: boolean;
+}
+
+/** A prefix under which --contain-growth rejects puts. */
+export interface Restriction {
+  /** One character per byte. */
+  readonly prefix: string;
+  /** The store's revision when the restriction began. */
   readonly revision: number;
-  /** The live bytes under each of the requested prefixes. */
-  readonly prefixBytes: readonly number[];
+}
+
+/** What has made the database grow, as of `revision`. */
+export interface Growth {
+  readonly revision: number;
+  readonly responsible: ResponsiblePrefix | null;
+  /** Size of the puts outside the restricted prefix since the restriction began, except those compacted away. */
+  readonly othersBytes: number;
 }
 
 /** A summary of the replicated state after the entry at `index`. Peers exchange it as JSON. */

@@ -94,6 +94,12 @@ export function requestCost(field: number, bytes: Uint8Array, start: number, end
 /** Returns the limit that --quota-backend-bytes sets. 0 selects the default quota, and a negative value disables it. */
 export const quotaBytesOf = (given: number): number => (given < 0 ? Infinity : given || defaultQuotaBytes);
 
+/**
+ * With --contain-growth, the multiple of the quota that the file never exceeds. Deleting a prefix that fills the quota
+ * can take as much space again, until the next compaction.
+ */
+export const containedFileFactor = 3;
+
 /** Enforces --quota-backend-bytes. */
 export class Quota {
   readonly #bytesMax: number;
@@ -112,8 +118,8 @@ export class Quota {
     return this.#used() + kvOverheadBytes + messageBytes * txnCostPerByteMax < this.#bytesMax;
   }
 
-  /** Returns whether a write of this cost fits. A write with no cost always fits. */
-  allows(cost: number): boolean {
-    return cost === 0 || this.#used() + cost < this.#bytesMax;
+  /** Returns whether a write of this cost fits in the quota plus `extraBytes`. A write with no cost always fits. */
+  allows(cost: number, extraBytes = 0): boolean {
+    return cost === 0 || this.#used() + cost < this.#bytesMax + extraBytes;
   }
 }

@@ -239,7 +239,7 @@ export const options = {
   "contain-growth": boolean({
     section: "member",
     default: false,
-    help: "Near the quota, reject puts under the prefix that is filling the database, and keep the rest for other clients. (etcd-ts extension)",
+    help: "At the quota, reject puts only under the prefix that filled the database, and let other clients add 10% more before NOSPACE is raised. (etcd-ts extension)",
   }),
   "backend-compression": boolean({
     section: "member",

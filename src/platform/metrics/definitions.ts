@@ -414,13 +414,19 @@ export const definitions = {
   etcd_contained_prefix: {
     kind: "gauge",
     isExtension: true,
-    help: "1 for each key prefix under which --contain-growth rejects puts.",
+    help: "1 for the key prefix under which --contain-growth rejects puts.",
     labels: ["prefix"],
   },
   etcd_contained_requests_total: {
     kind: "counter",
     isExtension: true,
     help: "Total number of requests that --contain-growth has rejected.",
+  },
+  etcd_growing_prefix: {
+    kind: "gauge",
+    isExtension: true,
+    help: "1 for the key prefix that holds most of the newest data, while 80% to 100% of the quota is in use. Requires --contain-growth.",
+    labels: ["prefix"],
   },
   etcd_largest_prefix_bytes: {
     kind: "gauge",

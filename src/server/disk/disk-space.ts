@@ -93,6 +93,11 @@ export class DiskSpace {
     return this.#isLow;
   }
 
+  /** Free space on the database's volume at the last poll. */
+  get freeBytes(): number {
+    return this.#usage.freeBytes;
+  }
+
   /**
    * While free space is scarce, the index up to which the Raft log should be truncated so that the WAL can reuse its
    * oldest segment. Otherwise Infinity.

@@ -142,15 +142,16 @@ export class SpaceGuard {
    * Returns whether a request would take the database over its quota, or needs space while the disk is nearly full. If
    * so, NOSPACE is raised for this member, and the caller must respond with `rejectWithNoSpace`. `field` is the
    * request's field in InternalRaftRequest, and `bytes[start, end)` is its message, which must be well formed.
+   * `extraBytes` is the space above the quota that containment grants.
    */
-  isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number): boolean {
+  isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number, extraBytes = 0): boolean {
     const { heldBytes } = this.#dependencies.requests.proposals;
     const isDiskLow = this.#disk?.admitWrite(end - start, heldBytes) === false;
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
     // `#updateDiskAlarm` proposes the alarm for a low disk.
     if (isDiskLow && cost > 0) return true;
-    if (this.#quota.allows(cost)) return false;
+    if (this.#quota.allows(cost, extraBytes)) return false;
     this.#dependencies.logger.warn("message exceeded backend quota; raising alarm", {
       "quota-size-bytes": this.#dependencies.config.quotaBackendBytes,
       "message-cost-bytes": cost,

@@ -110,7 +110,6 @@ export class EtcdServer {
   static async start(dependencies: ServerDependencies): Promise<EtcdServer> {
     let core: MemberCore | null = null;
     let backups: Backups | undefined;
-    let containment: Containment | undefined;
     const replies = new Replies();
     const defragmentations = new Defragmentations(replies);
     const { config, logger, fatal, network } = dependencies;
@@ -128,7 +127,6 @@ export class EtcdServer {
         leases: (view, start) => core?.leases.handleEvents(view, start),
         event: (event) => {
           if (event.type === "defragmenting" || event.type === "defragmented") return defragmentations.onEvent(event);
-          if (event.type === "runaway") return containment?.restrict(event.prefix, event.freeBytes);
           core?.onApplyEvent(event);
           if (event.type === "installed") void files.dropUpTo(event.index);
         },
@@ -144,10 +142,10 @@ export class EtcdServer {
     const spaceLow = registry.gauge("etcd_disk_space_low");
     space.onPoll((isLow) => spaceLow.set(isLow ? 1 : 0));
     await space.poll();
-    if (config.containGrowth) {
-      const quotaBytes = quotaBytesOf(config.quotaBackendBytes);
-      containment = new Containment({ quotaBytes, path: dataDir.paths.containmentFile, apply, registry, logger });
-    }
+    const quotaBytes = quotaBytesOf(config.quotaBackendBytes);
+    const containment = config.containGrowth
+      ? new Containment({ quotaBytes, path: dataDir.paths.containmentFile, apply, disk: space, registry, logger })
+      : undefined;
     const databaseLock = config.memoryMlock ? await DatabaseLock.hold(dataDir.paths.dbPath, logger) : null;
     const snapshots = new SnapshotClient({
       dbPath: dataDir.paths.dbPath,
@@ -298,7 +296,7 @@ export class EtcdServer {
       void space.poll();
       void this.history.saveIfChanged();
       this.divergence?.tick();
-      void this.containment?.tick();
+      this.containment?.tick();
       memory.tick();
     }, checkIntervalMs);
     this.#growthTimer =

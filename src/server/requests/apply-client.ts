@@ -8,6 +8,7 @@ import type { Worker } from "node:worker_threads";
 import type {
   ApplyInit,
   DatabaseSizes,
+  Restriction,
   FromApply,
   ProfileResponse,
   RebuildRequest,
@@ -198,10 +199,10 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   }
 
   /** Returns the current sizes of the database. Those in `progress` may predate the last commit of an idle member. */
-  sizes(prefixes: readonly Uint8Array[] = []): Promise<DatabaseSizes> {
+  sizes(restriction?: Restriction | null): Promise<DatabaseSizes> {
     return new Promise((resolve) => {
       this.#pendingSizes.push(resolve);
-      this.#worker.postMessage({ type: "sizes", prefixes });
+      this.#worker.postMessage({ type: "sizes", restriction });
     });
   }
 

@@ -60,6 +60,7 @@ export const storageScenarios: readonly Scenario[] = [
     isQuick: true,
     async run(it) {
       const [a] = await it.start(1, ["--quota-backend-bytes=16000000", "--contain-growth", "--unsafe-no-fsync"]);
+      await a.put("/other", "");
       const flood = (keyCount: number): Promise<void> =>
         assert.rejects(async () => {
           for (let i = 0; ; i++) await a.call("KV/Put", { key: base64(`/flood/${i % keyCount}`), value });

@@ -137,11 +137,20 @@ groups:
           summary: "Automatic maintenance of {{ $labels.job }} has been blocked for 30 minutes"
           description: "The members log the reason."
 
+      - alert: EtcdPrefixGrowing
+        expr: max by (job, prefix) (etcd_growing_prefix{job=~".*etcd.*"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} is above 80% of its quota, and most of its newest data is under {{ $labels.prefix }}"
+          description: "No writes are rejected yet. Check the client that writes there."
+
       - alert: EtcdPrefixContained
         expr: max by (job, prefix) (etcd_contained_prefix{job=~".*etcd.*"}) == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} rejects puts under {{ $labels.prefix }}, which is filling the database"
+          description: "The database is at its quota. NOSPACE follows when other clients have used up the reserve."
 
       - alert: EtcdSlowDisk
         expr: >

@@ -87,7 +87,7 @@ export function releaseSteps(state: ClusterState, prefix: string): string {
     compact === null
       ? "If disk and memory allow,"
       : `Run ${compact}, which discards old revisions and keeps all current keys. If that frees too little,`,
-    `${raiseQuotaStep(state)}. Otherwise find unneeded keys with ${duCommand(prefix)}, and delete them a tenth at a time with a compaction after each, because deletes take space too.`,
-    "The restriction ends by itself when there is room.",
+    `${raiseQuotaStep(state)}. Otherwise find unneeded keys with ${duCommand(prefix)}, delete them, and run doctor again.`,
+    "The restriction ends by itself when the database is below its quota.",
   ].join(" ");
 }
