@@ -6,6 +6,7 @@
  *   npm run mutants                       all mutations, up to 500 seeds each
  *   npm run mutants -- --seeds 2000 vote  mutations whose names contain "vote"
  */
+import { setImmediate } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { isDetectedByTest } from "./mutant-test.js";
 import { MutatedTree } from "./mutated-tree.js";
@@ -34,10 +35,10 @@ const { values, positionals } = parseArgs({
 
 // Exit normally on a signal, so that the exit handlers kill the workers and delete the copy.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => process.exit(1));
-const tree = new MutatedTree("mutants");
 const chosen = mutations.filter(
   ({ name }) => positionals.length === 0 || positionals.some((part) => name.includes(part)),
 );
+const tree = new MutatedTree("mutants", { forTests: chosen.some(({ test }) => test !== undefined) });
 print("| mutation | rule | detected as | seeds | simulated minutes |");
 print("| --- | --- | --- | --- | --- |");
 let missed = 0;
@@ -45,7 +46,9 @@ let foundCount = 0;
 for (const mutation of chosen) {
   const { name, rule, test } = mutation;
   if (test !== undefined) {
-    const isFound = isDetectedByTest(mutation, test);
+    const isFound = isDetectedByTest(tree, mutation, test);
+    // The test blocked the event loop, so a signal may be waiting for its handler.
+    await setImmediate();
     if (isFound) foundCount++;
     else missed++;
     print(`| ${name} | ${rule} | ${isFound ? `${test.file}.test.ts` : "**not found**"} | | |`);
