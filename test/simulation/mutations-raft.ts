@@ -61,6 +61,12 @@ const elections: readonly Mutation[] = [
     ],
   },
   {
+    name: "a candidate wins before its own vote is durable",
+    rule: "a member sends appends only in a term that is on its disk",
+    edits: [edit("raft/candidate", "Ballot.Granted && !this.awaitsOwnVote", "Ballot.Granted")],
+    test: { file: "test/scenario/durability", name: "wins only after its own vote" },
+  },
+  {
     name: "votes for a shorter log",
     rule: "a candidate's log is at least as up to date (§5.4.1)",
     edits: [edit("raft/node", "isFree && this.#member.log.isCoveredBy(request)", "isFree")],
