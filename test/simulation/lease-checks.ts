@@ -42,6 +42,8 @@ interface Checkpoint extends Span {
   readonly writer: string;
   readonly atMs: number;
   committed: boolean;
+  /** Whether it is committed and members write it to their backends, so that it survives restarts and snapshots. */
+  isStored: boolean;
   /**
    * Set if a leader renewed the lease without resetting this checkpoint. It is the failure to report if the checkpoint
    * turns out to be committed, since that leader then had it in its log.
@@ -157,7 +159,16 @@ export class LeaseChecks {
       if (!isFromLeader) this.#world.fail("only the leader writes checkpoints", `entry ${index} of term ${term}`);
       const by = { startClocks: this.clocks(), writer: member.name, atMs: this.#world.timeline.now };
       const written = leaseCheckpoint.checkpoints.map(({ ID: id, remainingTTL }): Checkpoint => {
-        return { id, index, term, ms: 1000 * remainingTTL, ...by, committed: false, ignoredDetail: null };
+        return {
+          id,
+          index,
+          term,
+          ms: 1000 * remainingTTL,
+          ...by,
+          committed: false,
+          isStored: false,
+          ignoredDetail: null,
+        };
       });
       for (const each of written) this.#recordCheckpoint(each, member);
       this.#checkpoints.set(`${index}:${term}`, written);
@@ -180,6 +191,7 @@ export class LeaseChecks {
     if (early !== undefined) this.#world.fail(early.kind, early.detail);
     for (const checkpoint of this.#checkpoints.get(`${index}:${term}`) ?? []) {
       checkpoint.committed = true;
+      checkpoint.isStored = this.#world.checker.oracle.storesLeaseCheckpoints;
       if (checkpoint.ignoredDetail !== null) this.#world.fail(fullTtlRule, checkpoint.ignoredDetail);
       if (checkpoint.ms === 0) continue;
       this.checkpoints++;
@@ -200,6 +212,8 @@ export class LeaseChecks {
     if (known === undefined || promotion === undefined) return Infinity;
     const checkpoint = known.checkpoints.findLast(({ index }) => index <= promotion.appliedIndex);
     if (checkpoint === undefined || checkpoint.atMs <= known.maybeRenewedUntilMs) return Infinity;
+    // A checkpoint that is not stored is known only to the processes that have applied its entry themselves.
+    if (!checkpoint.isStored && checkpoint.index <= member.process!.loadedIndex) return Infinity;
     const later = (this.#written.get(id) ?? []).filter(
       ({ index, term }) => term < promotion.term && index > promotion.appliedIndex,
     );

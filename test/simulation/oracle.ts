@@ -106,6 +106,8 @@ export class Oracle {
   readonly #responses = new Map<number, { readonly text: string; readonly revision: number }>();
   revision = 1;
   compactRevision = -1;
+  /** Whether the cluster version is at least 3.6. Before that, members keep lease checkpoints only in memory. */
+  storesLeaseCheckpoints = false;
   /** All changes, in order. */
   readonly events: OracleEvent[] = [];
   readonly leases = new Map<bigint, OracleLease>();
@@ -118,6 +120,8 @@ export class Oracle {
     const { field, start, end } = this.#fields;
     if (field === RequestField.TenantChange) return this.#changeTenants(decodeTenantChangeRequest(data, start, end));
     const request = decodeInternalRaftRequest(data, 0, data.length);
+    if (request.clusterVersionSet !== undefined)
+      this.storesLeaseCheckpoints = !/^3\.[0-5]\./.test(request.clusterVersionSet.ver);
     const main = this.revision + 1;
     let text: string;
     if (request.put !== undefined) {

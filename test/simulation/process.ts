@@ -67,6 +67,7 @@ export class MemberProcess {
   #ticks = 0;
   #lastPost = 0;
   #confChangedIndex = 0;
+  #loadedIndex = 0;
   /** Whether the process has stopped accepting messages, calls and ticks. */
   #stopping = false;
 
@@ -95,6 +96,10 @@ export class MemberProcess {
    */
   get knownAppliedIndex(): number {
     return Math.max(this.appliedIndex, this.#confChangedIndex);
+  }
+  /** The last index whose state comes from the backend at startup or from a snapshot, instead of from applied entries. */
+  get loadedIndex(): number {
+    return this.#loadedIndex;
   }
   get openCalls(): number {
     return this.calls.open;
@@ -334,6 +339,7 @@ export class MemberProcess {
     const removed = (): void => member.onRemoved();
     const createTimer = (callback: () => void): LoopTimer => this.main.createTimer(callback, member.clock);
     Object.assign(this.#apply!.progress, { appliedIndex: ready.consistentIndex, flushedIndex: ready.consistentIndex });
+    this.#loadedIndex = ready.consistentIndex;
     this.#core = new MemberCore(
       {
         config: { ...world.config, name: member.name },
@@ -347,7 +353,10 @@ export class MemberProcess {
           setQuiet: (isQuiet) => wal.setQuiet(isQuiet),
           poll: () => wal.poll(),
           appendSnapshotMark: (mark, token) => void wal.appendSnapshotMark(mark, token),
-          appendInstall: (mark, hardState, token) => void wal.appendInstall(mark, hardState, token),
+          appendInstall: (mark, hardState, token) => {
+            this.#loadedIndex = mark.index;
+            void wal.appendInstall(mark, hardState, token);
+          },
           release: (index) => wal.release(index),
         },
         apply: this.#apply!,
