@@ -7,6 +7,7 @@ import { EntryType } from "../../src/platform/base/index.js";
 import { makeConfig, type Config, type OptionName } from "../../src/platform/config/index.js";
 import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership/index.js";
 import type { Message, Outcome as RaftOutcome } from "../../src/raft/index.js";
+import { requestTimeoutMs } from "../../src/server/index.js";
 import { lmdbBackendDefaults, smallBuckets } from "../../src/storage/backend/index.js";
 import { checkAllKeys } from "./all-keys.js";
 import { Random } from "./random.js";
@@ -84,6 +85,8 @@ export class World {
   installs = 0;
   #failure: SimulationFailure | null = null;
   #undecided = 0;
+  /** Number of forwarded proposals that a leader has dropped as overloaded since the faults healed. */
+  #droppedProposals = 0;
 
   constructor(scenario: Scenario, trace: Trace | null = null) {
     this.scenario = scenario;
@@ -154,6 +157,7 @@ export class World {
   received(member: SimulatedMember, message: Message, outcome: RaftOutcome): void {
     if (!isAllowed(outcome, message, this.scenario))
       this.fail("valid messages are accepted", `${member.name}: ${outcome} for ${message.kind}`);
+    if (outcome === "overloaded" && this.healed) this.#droppedProposals++;
   }
 
   /** Checks that the last event has left no message in a queue, where it would wait for an unrelated event. */
@@ -211,7 +215,7 @@ export class World {
     this.#heal();
     // Members that were down may know of members that no other member knows of.
     await this.#until(this.timeline.now + startedMs, () => false);
-    await this.#expect("liveness: requests finish", finishMs, () => this.clients.done && this.#noOpenCalls());
+    await this.#finishRequests();
     await this.#writeEverywhere();
     await this.#checkLeasesExpire();
     await this.#expect("liveness: watchers see everything", catchUpMs, () => this.watchClients.done);
@@ -236,9 +240,13 @@ export class World {
     return done();
   }
 
-  async #expect(kind: string, withinMs: number, done: () => boolean): Promise<void> {
-    if (done() || (await this.#until(this.timeline.now + withinMs, done))) return;
-    this.fail(kind, `not reached within ${withinMs} ms after all faults healed: ${this.#describe()}`);
+  /** Runs events until `done` returns true, and fails after `withinMs` plus `extraMs`, which may grow meanwhile. */
+  async #expect(kind: string, withinMs: number, done: () => boolean, extraMs = (): number => 0): Promise<void> {
+    const endMs = this.timeline.now + withinMs;
+    do {
+      if (done() || (await this.#until(endMs + extraMs(), done))) return;
+    } while (this.timeline.now < endMs + extraMs());
+    this.fail(kind, `not reached within ${withinMs + extraMs()} ms after all faults healed: ${this.#describe()}`);
   }
 
   #describe(): string {
@@ -275,8 +283,16 @@ export class World {
     }
   }
 
-  #noOpenCalls(): boolean {
-    return this.members.every(({ process }) => process === null || process.openCalls === 0);
+  /**
+   * Waits for the clients' remaining operations. A tiny `unappliedBytesMax` does not heal, and a single client can reach
+   * it between two progress reports of the apply thread. The leader then drops a forwarded proposal, whose client waits
+   * for the request timeout. A leader that accepts nothing at all fails `#writeEverywhere`, which gets no extra time.
+   */
+  async #finishRequests(): Promise<void> {
+    const done = (): boolean =>
+      this.clients.done && this.members.every(({ process }) => process === null || process.openCalls === 0);
+    const timeouts = (): number => Math.min(this.#droppedProposals, this.scenario.operations.length);
+    await this.#expect("liveness: requests finish", finishMs, done, () => timeouts() * requestTimeoutMs(this.config));
   }
 
   async #writeEverywhere(): Promise<void> {
