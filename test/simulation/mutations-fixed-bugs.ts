@@ -48,6 +48,32 @@ export const fixedBugMutations: readonly Mutation[] = [
     test: { file: "src/server/leases/lease-keeper", name: "a checkpointed lease does not expire" },
   },
   {
+    name: "a renewal drops a new leader's extension",
+    rule: "a renewal does not shorten a TTL that the previous leader may have promised",
+    edits: [edit("state/lease/lease-clock", "Math.max(0, extendedUntil - now)", "0")],
+    test: { file: "src/state/lease/lease-clock", name: "does not undercut" },
+  },
+  {
+    name: "a previous leader's late grant is not extended",
+    rule: "a new leader extends every lease that a previous leader may have renewed",
+    edits: [
+      edit("server/leases/lease-keeper", "ttl, remainingTtl, isFromPreviousLeader)", "ttl, remainingTtl, false)"),
+    ],
+    test: { file: "src/server/leases/lease-keeper", name: "only if a previous leader granted it" },
+  },
+  {
+    name: "a new leader writes checkpoints before it has caught up",
+    rule: "a leader applies its predecessors' entries before it writes a lease checkpoint",
+    edits: [edit("server/leases/lease-keeper", "return this.#catchUp();", "this.#catchUp();")],
+    test: { file: "src/server/leases/lease-checkpoints", name: "writes no checkpoint until" },
+  },
+  {
+    name: "the Raft log is truncated beyond Raft's applied index",
+    rule: "only entries that Raft knows to be applied are compacted",
+    edits: [edit("server/raft/raft-loop", "progress.flushedIndex, this.node.appliedIndex)", "progress.flushedIndex)")],
+    test: { file: "src/server/raft/raft-loop", name: "past a flushed conf change" },
+  },
+  {
     name: "fast failover from an etcd leader",
     rule: "no lease ends early in a mixed cluster",
     edits: [edit("peer/remote-peer", "this.#mayReportExit = advertisesTenants(headers)", "this.#mayReportExit = true")],

@@ -2,11 +2,6 @@
 import { edit, type Mutation } from "./mutation.js";
 import { watchMutations } from "./mutations-watches.js";
 
-/**
- * One rule has no mutation here: a renewal on a new leader must not shorten a TTL that the previous leader may have
- * promised. The simulation cannot violate it, because a leader that confirms its quorum in time serves its last renewal
- * before its successor is elected. src/state/lease/lease-clock.test.ts covers it.
- */
 const leases: readonly Mutation[] = [
   {
     name: "a non-leader expires leases",

@@ -6,6 +6,7 @@
 import { edit, type Mutation } from "./mutation.js";
 import { fixedBugMutations } from "./mutations-fixed-bugs.js";
 import { raftMutations } from "./mutations-raft.js";
+import { simulatorMutations } from "./mutations-simulator.js";
 import { stateMutations } from "./mutations-state.js";
 
 const hostMutations: readonly Mutation[] = [
@@ -246,4 +247,5 @@ export const mutations: readonly Mutation[] = [
   ...hostMutations,
   ...stateMutations,
   ...fixedBugMutations,
+  ...simulatorMutations,
 ];

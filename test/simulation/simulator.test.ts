@@ -1,0 +1,126 @@
+/**
+ * Tests that the simulator accepts rare but correct behavior. Each test arranges its situation directly, because a seed
+ * stops reaching it as soon as the server's timing changes.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Acknowledgment } from "../../src/raft/index.js";
+import { durabilityViolation } from "./message-durability.js";
+import { healthyNetwork } from "./network.js";
+import { leader, type Fault, type Operation, type Scenario } from "./scenario.js";
+import { World, type Outcome } from "./world.js";
+
+const quiet: Scenario = {
+  seed: 1,
+  members: 3,
+  heartbeatMs: 100,
+  electionMs: 1000,
+  preVote: true,
+  snapshotCount: 100_000,
+  catchupEntries: 5000,
+  limits: { appendBytesMax: 1 << 20, windowAppendsMax: 512, applyingBytesMax: 64 << 20 },
+  durationMs: 4000,
+  weather: healthyNetwork,
+  faults: [],
+  operations: [],
+};
+
+function worldWith(changes: Partial<Scenario>): World {
+  const world = new World({ ...quiet, ...changes });
+  // The members' startup continues only after the first event.
+  world.timeline.at(0, () => {});
+  return world;
+}
+
+async function assertPasses(world: World): Promise<Outcome["counts"]> {
+  const { failure, counts } = await world.run();
+  assert.equal(failure, null);
+  return counts;
+}
+
+/** Returns consecutive puts by one client, which rotates through the first `members` members. */
+function puts({ count, members, atMs }: { count: number; members: number; atMs: number }): Operation[] {
+  const put = { atMs, client: 0, kind: "put", keys: ["k"], timeoutMs: 20_000 } as const;
+  return Array.from({ length: count }, (_, i) => ({ ...put, member: i % members, value: `v${i}` }));
+}
+
+test("promise callbacks run as part of the event that triggered them", async () => {
+  const world = worldWith({});
+  let laterEvents: number | null = null;
+  const countEvents = async (): Promise<void> => {
+    const before = world.timeline.count;
+    for (let i = 0; i < 100; i++) await Promise.resolve();
+    laterEvents = world.timeline.count - before;
+  };
+  world.timeline.at(2000, () => void countEvents());
+  await assertPasses(world);
+  assert.equal(laterEvents, 0);
+});
+
+test("healing resumes paused threads", async () => {
+  const pause: Fault = { kind: "pause", atMs: 3000, member: leader, forMs: 3_600_000, threads: "both" };
+  const { failure, faultCounts } = await worldWith({ faults: [pause] }).run();
+  assert.deepEqual([failure, faultCounts["main paused"], faultCounts["apply paused"]], [null, 1, 1]);
+});
+
+test("an election may follow the loss of the leader just before the check of its stability", async (t) => {
+  const world = worldWith({});
+  const { oracle } = world.checker;
+  const all = oracle.all.bind(oracle);
+  // The comparison of all keys is the last step before that check. In a seed, a late removal takes the leader away.
+  t.mock.method(oracle, "all", () => {
+    world.leader.restartAfter(500);
+    return all();
+  });
+  assert.equal((await assertPasses(world))["elections"], 2);
+});
+
+test("acknowledged entries need not be durable if a later leader's have durably replaced them", () => {
+  const m: Acknowledgment = { kind: "acknowledgment", from: 1n, to: 2n, term: 2, index: 5, canCommitWait: false };
+  const violationWith = (heldTerm: number): string | null => {
+    const hasHeld = (index: number, term: number): boolean => index === 5 && term === heldTerm;
+    const disk = { hardState: { term: 3, vote: 0n }, lastIndex: 5, hasHeld };
+    return durabilityViolation(m, { id: 1n, disk, leaderEntryTerm: () => 2 });
+  };
+  assert.deepEqual([1, 2, 3].map(violationWith), [
+    "sends acknowledgment in term 2 before entry 5 of term 2 is durable",
+    null,
+    null,
+  ]);
+});
+
+test("a client may wait out each proposal that an overloaded leader drops", async () => {
+  const operations = puts({ count: 30, members: 3, atMs: quiet.durationMs }).map((put) => ({ ...put, bytes: 100 }));
+  const world = worldWith({ limits: { ...quiet.limits, unappliedBytesMax: 300 }, operations });
+  const { unknown, refused } = await assertPasses(world);
+  assert.equal(refused, 0);
+  assert.ok(unknown! >= 5, `${unknown} puts failed`);
+});
+
+/** The third member is unreachable at first, so the cluster version is still 3.0 at the checkpoint, after 7.5 s. */
+function withEarlyCheckpoint(fault: Fault): World {
+  const links = [0, 1].flatMap((other) => [[other, 2] as const, [2, other] as const]);
+  const unused = { keys: [], value: "", keepAliveMs: 0, keepAliveForMs: 0, revokeAfterMs: null };
+  return worldWith({
+    durationMs: 12_000,
+    snapshotCount: 3,
+    catchupEntries: 1,
+    leaseCheckpointMs: 5000,
+    leases: [{ atMs: 2500, member: 0, ttl: 10, chooses: true, ...unused }],
+    operations: puts({ count: 10, members: 2, atMs: 7800 }),
+    faults: [{ kind: "cut", atMs: 0, forMs: 8500, links }, fault],
+  });
+}
+
+test("before cluster version 3.6, a member may lose a lease checkpoint in a restart", async () => {
+  const { checkpoints, crashes } = await assertPasses(withEarlyCheckpoint({ kind: "blackout", atMs: 8400, downMs: 1 }));
+  assert.ok(checkpoints! > 0);
+  assert.equal(crashes, 3);
+});
+
+test("before cluster version 3.6, a member may lose a lease checkpoint in a snapshot", async () => {
+  const world = withEarlyCheckpoint({ kind: "moveLeader", atMs: 10_000, member: leader, target: 2 });
+  const { checkpoints, installs, changes } = await assertPasses(world);
+  assert.ok(checkpoints! > 0 && installs! > 0);
+  assert.equal(changes, 1);
+});
