@@ -240,7 +240,7 @@ export class World {
     return done();
   }
 
-  /** Runs events until `done` returns true, and fails after `withinMs` plus `extraMs`, which may grow meanwhile. */
+  /** Runs events until `done` returns true, and fails after `withinMs` plus `extraMs`, which may increase. */
   async #expect(kind: string, withinMs: number, done: () => boolean, extraMs = (): number => 0): Promise<void> {
     const endMs = this.timeline.now + withinMs;
     do {
