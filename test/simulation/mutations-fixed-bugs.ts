@@ -100,6 +100,12 @@ export const fixedBugMutations: readonly Mutation[] = [
     test: { file: "src/apply/maintenance/checkpointer", name: "stays detached" },
   },
   {
+    name: "a zeroed key index checkpoint is loaded as empty",
+    rule: "a checkpoint restores the same state as the records",
+    edits: [edit("storage/mvcc/index-checkpoint", "if (this.#left > 0)", "if (false)")],
+    test: { file: "src/apply/maintenance/checkpointer", name: "corrupt or truncated" },
+  },
+  {
     name: "snapshot save does not catch up",
     rule: "a snapshot has every acknowledged write",
     edits: [edit("api/grpc/snapshot-catch-up", "if (hasQuorum && (await applied) !== null)", "if (false)")],

@@ -315,6 +315,10 @@ test("a corrupt or truncated checkpoint is not used", async (t) => {
     writeFileSync(path, round % 5 === 0 ? intact.subarray(0, at) : bytes);
     assert.equal((await open(backend, dbPath)).checkpointRevision, 0, `byte ${at}, round ${round}`);
   }
+  for (let at = 48; at <= 64; at += 4) {
+    writeFileSync(path, Uint8Array.from(intact).fill(0, at));
+    assert.equal((await open(backend, dbPath)).checkpointRevision, 0, `zeros from byte ${at}`);
+  }
   await backend.close();
 });
 

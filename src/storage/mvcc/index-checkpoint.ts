@@ -218,6 +218,8 @@ export class IndexCheckpoint implements CheckpointState {
       attachKeys(chunk, index, keyLeases);
       await yieldNow();
     }
+    // Zeros in place of the chunks read as two empty parts, because the checksum of no data is 0.
+    if (this.#left > 0) throw new CheckpointError("it is corrupt");
   }
 
   close(): void {
