@@ -73,6 +73,14 @@ test("a snapshot at or below the commit index is ignored", () => {
   assert.deepEqual([two.terms, two.snapshotsInstalled, two.node.confState.voters], [[1, 1, 1], 0, [1n, 2n, 3n]]);
 });
 
+test("a snapshot whose last entry is already compacted is ignored", () => {
+  const { cluster, two } = led();
+  cluster.replicate("a", "b");
+  two.node.compact(3);
+  assert.deepEqual(acknowledged(two.respondTo(1n, "snapshot", snapshotAt(2, 1))), [3]);
+  assert.deepEqual([two.node.log.lastIndex, two.snapshotsInstalled], [3, 0]);
+});
+
 test("a snapshot whose configuration lacks the member is ignored", () => {
   const { three } = led();
   assert.deepEqual(acknowledged(three.respondTo(1n, "snapshot", snapshotAt(9, 1, [1n, 2n]))), [1]);

@@ -318,6 +318,7 @@ const snapshots: readonly Mutation[] = [
       ),
       edit("raft/raft-log", 'fail("snapshot of committed entries", ', "void ("),
     ],
+    test: { file: "test/scenario/snapshots", name: "already compacted" },
   },
   {
     name: "the configuration from before a snapshot is kept",
