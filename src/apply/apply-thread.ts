@@ -21,7 +21,7 @@ import {
   type MvccStore,
   type KeyValueHash,
   type MvccStoreOptions,
-  type WriteListener,
+  type RecordListener,
 } from "../storage/mvcc/index.js";
 import { GrowthMonitor } from "./growth/growth-monitor.js";
 import { addLargestPrefixes } from "./growth/largest-prefixes.js";
@@ -84,7 +84,7 @@ interface ApplyDependencies {
   readonly openBackend?: (events: BackendEvents) => Backend;
   /** Stores the key index checkpoint. Default: a file next to the database. */
   readonly checkpointFile?: CheckpointFile;
-  readonly writeListener?: WriteListener;
+  readonly recordListener?: RecordListener | undefined;
   readonly limits?: ApplyLimits | undefined;
 }
 
@@ -185,7 +185,8 @@ export class ApplyThread {
     this.#auth = opened.auth;
     this.#store = store;
     this.#growth = init.containGrowth === true ? monitorGrowth(init, dependencies, store) : undefined;
-    store.writeListener = this.#growth ?? dependencies.writeListener;
+    store.writeListener = this.#growth;
+    store.recordListener = dependencies.recordListener;
     const shared = sharedParts(init, dependencies, opened);
     const { auth, authorizer, replies } = shared;
     auth.initialize();

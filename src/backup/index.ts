@@ -29,6 +29,8 @@ export type { BackupStore, StoreOptions } from "./backup-store.js";
 export { openBackupStore } from "./open-store.js";
 export { revisionOf } from "./snapshot-content.js";
 export {
+  coverageText,
+  endOf,
   historyIdBytes,
   isHeadLost,
   rangesOf,
@@ -44,6 +46,12 @@ export { IsolatedStore } from "./isolated-store.js";
 export { plaintextOf } from "./age-stream.js";
 export { readKeyFile, type BackupKey } from "./key-file.js";
 export { Lineage, type Segment } from "./lineage.js";
-export { chooseHistory, restoreState, type RestoreTarget, type StateBuilder } from "./restore.js";
+export {
+  checkTimeIsUnambiguous,
+  chooseHistory,
+  restoreState,
+  type RestoreTarget,
+  type StateBuilder,
+} from "./restore.js";
 export { verifyHistory } from "./verify.js";
 export { encodeBatches, readBatches, type EntriesPart, type TimedBatch } from "./log-file.js";

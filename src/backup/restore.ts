@@ -118,7 +118,8 @@ function usableSnapshots(history: History, target: RestoreTarget): StoredSnapsho
   throw fail(`${missing}; ${covers}; choose one with --to-revision`);
 }
 
-async function checkTimeIsUnambiguous(store: BackupStore, history: History, timeMs: number): Promise<void> {
+/** Throws BackupError if the time occurred twice, because a clock was set back. */
+export async function checkTimeIsUnambiguous(store: BackupStore, history: History, timeMs: number): Promise<void> {
   const steps = [...clockStepsOf(history), ...(await readTail(store, history)).clockSteps];
   const step = steps.find(({ fromMs, toMs }) => toMs <= timeMs && timeMs < fromMs);
   if (step === undefined) return;

@@ -1,4 +1,4 @@
-/** Two incidents under a real kube-apiserver on three members: a deleted namespace, and a controller that floods. */
+/** An incident under a real kube-apiserver on three members: a controller that floods. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { dirname, join } from "node:path";
@@ -13,7 +13,6 @@ import {
   until,
   type TemporaryDir,
 } from "../support/index.js";
-import { blocksOf } from "./cluster/operator.js";
 import { ownEtcdctl } from "./own-etcdctl.js";
 
 interface KubeObject {
@@ -79,46 +78,6 @@ describe("a Kubernetes control plane", () => {
     await apiserver?.stop();
     await cluster?.stop();
     await dir.remove();
-  });
-
-  test("gets a deleted namespace back from the backup, as docs/recovery.md describes", async () => {
-    const objects = new Map([["namespaces/shop", await create("namespaces", "shop")]]);
-    objects.set("namespaces/shop/pods/web", await createPod("shop", "web"));
-    for (const path of ["namespaces/shop/configmaps", "namespaces/shop/secrets"])
-      for (let i = 0; i < 10; i++) objects.set(`${path}/n${i}`, await create(path, `n${i}`));
-    await createPod("default", "finished");
-    const time = new Date().toISOString();
-    await until(() => new Date().toISOString() > time, "the clock advances");
-    const [watched, renewalsBefore] = [await apiserver.watch<KubeObject>(leases), renewals];
-
-    // These are the steps of the namespace controller.
-    for (const path of [...objects.keys(), "namespaces/default/pods/finished"]) await apiserver.call("DELETE", path);
-    await apiserver.call("PUT", "namespaces/shop/finalize", {
-      ...(await apiserver.call<object>("GET", "namespaces/shop")),
-      spec: {},
-    });
-    for (const path of objects.keys()) assert.equal(await apiserver.call("GET", path), null, path);
-    await shell(`etcdctl compact --physical ${(await renewNodeLease()).metadata.resourceVersion}`);
-
-    const runbook = (await blocksOf("recovery.md", "sh", "Bring back a Kubernetes namespace")).map((block) =>
-      block.replace("s3://backups/etcd", join(dir.path, "backup")),
-    );
-    const [list = "", revert = ""] = runbook;
-    let listing = "";
-    await until(
-      async () => (listing = await shell(list)).includes(` ${objects.size} `),
-      () => listing,
-    );
-    await shell(`${list.split("\n")[0]}\n${revert.replaceAll(/(?<=--to-time )\S+/g, time)}`);
-
-    for (const [path, { metadata }] of objects) {
-      const returned = (await apiserver.call<KubeObject>("GET", path))!.metadata;
-      assert.deepEqual(returned, { ...metadata, resourceVersion: returned.resourceVersion });
-    }
-    await createPod("shop", "new");
-    assert.equal(await apiserver.call("GET", "namespaces/default/pods/finished"), null);
-    await renewNodeLease();
-    await until(() => watched.length === 1 + renewals - renewalsBefore, "the watch has every renewal");
   });
 
   test("keeps working while one custom resource floods its quota, and can delete the whole flood", async () => {

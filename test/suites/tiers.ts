@@ -58,6 +58,7 @@ export const extendedFiles: readonly string[] = [
     "durability",
     "install",
     "kubernetes-incidents",
+    "kubernetes-namespace",
     "kubernetes-split",
     "node-versions",
     "npm-etcd3",

@@ -135,13 +135,23 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   // tls: generating certificates.
   testing: { dirs: ["client/library", "platform/tls"] },
   "tools/cli": { dirs: [] },
-  "tools/bulk": { dirs: ["proto", "proto/errors", "client", "tools/cli"] },
+  "tools/kubernetes": { dirs: ["proto"] },
+  "tools/bulk": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/kubernetes"] },
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.
   "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/usage"] },
   "tools/statefulset": { dirs: ["proto", "client", "tools/cli"] },
   "tools/console": {
-    dirs: ["proto", "proto/errors", "client", "client/library", "tools/bulk", "tools/usage", "tools/doctor"],
+    dirs: [
+      "proto",
+      "proto/errors",
+      "client",
+      "client/library",
+      "tools/bulk",
+      "tools/kubernetes",
+      "tools/usage",
+      "tools/doctor",
+    ],
     // The last three are bundled into the page.
     packages: ["diff", "yaml", "d3-hierarchy", "preact", "uplot"],
   },
@@ -155,6 +165,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
       "client/concurrency",
       "tools/cli",
       "tools/bulk",
+      "tools/kubernetes",
       "tools/usage",
       "tools/doctor",
       "tools/console",

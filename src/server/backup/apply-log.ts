@@ -13,7 +13,7 @@ import { bufferBytes, silentLogger, type EntryBatch } from "../../platform/base/
 import { BoltFile } from "../../storage/bolt/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { crc32c, Mailbox } from "../../platform/native/index.js";
-import type { WriteListener } from "../../storage/mvcc/index.js";
+import type { RecordListener } from "../../storage/mvcc/index.js";
 import { copyFile, digestBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-data-dir.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
@@ -22,8 +22,13 @@ const mailboxBytes = bufferBytes(64 << 20);
 /** Maximum number of bytes sent to the apply loop before waiting for it to catch up. */
 const sentBytesMax = 8 << 20;
 
-/** Receives a key that a replayed entry deletes. `key` is valid only during the call. */
-export type DeleteListener = (key: Uint8Array, revision: number, timeMs: number) => void;
+/** Observes a replay. */
+export interface ReplayListener {
+  /** Called once, before any write, with the bbolt file from which the replay starts. */
+  started(snapshotPath: string): void;
+  /** `record` is an encoded `KeyValue`, and is valid only during the call. */
+  written(record: Uint8Array, revision: number, isDelete: boolean, timeMs: number): void;
+}
 
 /**
  * Builds a database from a backup's snapshot and entries. Its methods throw `BackupError`, `SnapshotFileError` or
@@ -33,7 +38,7 @@ export class BackupStateBuilder implements StateBuilder {
   readonly #directory: string;
   readonly #snapshotPath: string;
   readonly #dbPath: string;
-  readonly #onDelete: DeleteListener | undefined;
+  readonly #listener: ReplayListener | undefined;
   #snapshotRevision = 0;
   #timeMs = 0;
   /**
@@ -43,8 +48,8 @@ export class BackupStateBuilder implements StateBuilder {
   #replay: Replay | null = null;
 
   /** Temporary files are created in `directory`, which must exist. */
-  constructor(directory: string, onDelete?: DeleteListener) {
-    this.#onDelete = onDelete;
+  constructor(directory: string, listener?: ReplayListener) {
+    this.#listener = listener;
     this.#directory = directory;
     this.#snapshotPath = join(directory, "snapshot.db");
     this.#dbPath = join(directory, "db");
@@ -62,7 +67,7 @@ export class BackupStateBuilder implements StateBuilder {
 
   async apply(batch: EntryBatch, revisionMax: number, timeMs: number): Promise<number> {
     this.#replay ??= await this.#startReplay();
-    if (this.#onDelete !== undefined && timeMs !== this.#timeMs) {
+    if (this.#listener !== undefined && timeMs !== this.#timeMs) {
       await this.#replay.settle();
       this.#timeMs = timeMs;
     }
@@ -74,7 +79,8 @@ export class BackupStateBuilder implements StateBuilder {
   }
 
   async close(): Promise<void> {
-    await this.#replay?.close();
+    if (this.#replay === null) this.#listener?.started(this.#snapshotPath);
+    else await this.#replay.close();
   }
 
   /** Closes the database, and returns the path of a bbolt file that holds the resulting state. */
@@ -87,6 +93,8 @@ export class BackupStateBuilder implements StateBuilder {
   }
 
   async #startReplay(): Promise<Replay> {
+    const listener = this.#listener;
+    listener?.started(this.#snapshotPath);
     const fileBytes = statSync(this.#snapshotPath).size - digestBytes;
     const quotaBytes = quotaFor(fileBytes);
     const file = BoltFile.open(this.#snapshotPath, fileBytes);
@@ -96,11 +104,11 @@ export class BackupStateBuilder implements StateBuilder {
     } finally {
       file.close();
     }
-    const replay = await Replay.start(this.#dbPath, quotaBytes, {
-      keyWritten: (bytes, start, end, valueBytes, revision) => {
-        if (valueBytes === -1) this.#onDelete?.(bytes.subarray(start, end), revision, this.#timeMs);
-      },
-    });
+    const replay = await Replay.start(
+      this.#dbPath,
+      quotaBytes,
+      listener && ((record, revision, isDelete) => listener.written(record, revision, isDelete, this.#timeMs)),
+    );
     await replay.settle();
     return replay;
   }
@@ -123,7 +131,7 @@ class Replay {
     this.#failed = failed;
   }
 
-  static async start(dbPath: string, quotaBackendBytes: number, writeListener: WriteListener): Promise<Replay> {
+  static async start(dbPath: string, quotaBackendBytes: number, recordListener?: RecordListener): Promise<Replay> {
     const toApply = new Mailbox(mailboxBytes);
     let lastIndex = 0;
     let fail: (error: Error) => void = () => {};
@@ -151,7 +159,7 @@ class Replay {
       },
       {
         post,
-        writeListener,
+        recordListener,
         fromMain: toApply,
         toMain: { send: () => true },
         reply: () => {},

@@ -136,6 +136,9 @@ export interface WriteListener {
   keyWritten(bytes: Uint8Array, keyStart: number, keyEnd: number, valueBytes: number, revision: number): void;
 }
 
+/** Receives each record that is written: an encoded `KeyValue`, which is valid only during the call. */
+export type RecordListener = (record: Uint8Array, revision: number, isDelete: boolean) => void;
+
 /**
  * A stored HashKV result: the hash of the records up to `revision`, when the compaction revision was `compactRevision`.
  */

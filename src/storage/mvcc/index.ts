@@ -38,6 +38,7 @@ export {
   type SliceLimits,
   type TxnChanges,
   type ValueListener,
+  type RecordListener,
   type WriteListener,
 } from "./contract.js";
 export type { MvccStoreOptions } from "./store-options.js";

@@ -17,6 +17,7 @@ import {
   type Revisions,
   type TxnChanges,
   type ValueListener,
+  type RecordListener,
   type WriteListener,
 } from "./contract.js";
 import type { MvccStoreOptions } from "./store-options.js";
@@ -90,6 +91,8 @@ export class MvccStore implements Revisions {
   valueListener: ValueListener | undefined = undefined;
   /** Observes writes without affecting them. */
   writeListener: WriteListener | undefined = undefined;
+  /** Set only while a tool replays a backup. */
+  recordListener: RecordListener | undefined = undefined;
 
   private constructor(options: MvccStoreOptions) {
     this.#options = options;
@@ -229,9 +232,9 @@ export class MvccStore implements Revisions {
     const block = backend.recordBlock;
     const keyWritten = writeKeyOnly(block, start, bytes, keyStart, keyEnd);
     const revisionsWritten = writeRevisions(block, keyWritten, index.createMain, revision, index.version);
-    backend.endRecord(
-      writeValueAndLease(block, revisionsWritten, valueBytes, valueStart, valueEnd, leaseLow, leaseHigh),
-    );
+    const end = writeValueAndLease(block, revisionsWritten, valueBytes, valueStart, valueEnd, leaseLow, leaseHigh);
+    this.recordListener?.(block.subarray(start, end), revision, false);
+    backend.endRecord(end);
     this.#options.keyLeases?.keyPut(bytes, keyStart, keyEnd, leaseLow, leaseHigh);
     this.valueListener?.valueChanged(bytes, keyStart, keyEnd, index.replacedBytes, valueEnd - valueStart);
     this.writeListener?.keyWritten(bytes, keyStart, keyEnd, valueEnd - valueStart, revision);
@@ -288,7 +291,9 @@ export class MvccStore implements Revisions {
     const revision = this.#changes.revision;
     const sub = this.#changes.count;
     const at = backend.beginRecord(revision, sub, true, end - start + keyValueOverheadMax);
-    backend.endRecord(writeKeyOnly(backend.recordBlock, at, bytes, start, end));
+    const recordEnd = writeKeyOnly(backend.recordBlock, at, bytes, start, end);
+    this.recordListener?.(backend.recordBlock.subarray(at, recordEnd), revision, true);
+    backend.endRecord(recordEnd);
     const deleted = this.#index.tombstone(bytes, start, end, revision, sub);
     assert(deleted, "mvcc: key to delete does not exist");
     this.#options.keyLeases?.keyDeleted(bytes, start, end);

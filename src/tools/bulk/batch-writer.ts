@@ -19,7 +19,8 @@ export interface Write {
   readonly modRevision?: number;
 }
 
-export type SkipReason = "conflict" | "lease-ended" | "too-large";
+/** Why a key is not written. Only a plan skips a key as "leased". */
+export type SkipReason = "conflict" | "leased" | "lease-ended" | "too-large";
 
 /** The default of --max-txn-ops, and a size below the default of --max-request-bytes. */
 const defaultOpsMax = 128;

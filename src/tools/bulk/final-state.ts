@@ -1,4 +1,4 @@
-/** Turns a sequence of puts and deletes into the state that it leaves, with an external merge sort. */
+/** Groups a sequence of puts and deletes by key, with an external merge sort, and finds the state that it leaves. */
 import type { KeyValue } from "../../proto/index.js";
 import { defaultMemoryBytesMax, memoryBytesOf, Spool } from "./spool.js";
 
@@ -26,11 +26,11 @@ function* merged(runs: readonly Run[]): Generator<KeyEvent, undefined, undefined
   for (; next !== undefined; next = later.next().value) yield next;
 }
 
-/** Reads all events, oldest first, and then yields the remaining keys in order. */
-export async function* finalState(
+/** Reads all events, and then yields them in key order. Events of the same key keep their order. */
+export async function* sortedByKey(
   events: AsyncIterable<KeyEvent> | Iterable<KeyEvent>,
   memoryBytesMax = defaultMemoryBytesMax,
-): AsyncGenerator<KeyValue, void, undefined> {
+): AsyncGenerator<KeyEvent, void, undefined> {
   const runs: Spool<KeyEvent>[] = [];
   const pending: KeyEvent[] = [];
   let pendingBytes = 0;
@@ -45,13 +45,21 @@ export async function* finalState(
       run.spill();
       pendingBytes = 0;
     }
-    let last: KeyEvent | undefined;
-    for (const event of merged([...runs, pending.sort(byKey)])) {
-      if (last !== undefined && byKey(last, event) !== 0) yield last;
-      last = event.isDelete === true ? undefined : event;
-    }
-    if (last !== undefined) yield last;
+    yield* merged([...runs, pending.sort(byKey)]);
   } finally {
     for (const run of runs) run.close();
   }
+}
+
+/** Reads all events, oldest first, and then yields the remaining keys in order. */
+export async function* finalState(
+  events: AsyncIterable<KeyEvent> | Iterable<KeyEvent>,
+  memoryBytesMax = defaultMemoryBytesMax,
+): AsyncGenerator<KeyValue, void, undefined> {
+  let last: KeyEvent | undefined;
+  for await (const event of sortedByKey(events, memoryBytesMax)) {
+    if (last !== undefined && byKey(last, event) !== 0) yield last;
+    last = event.isDelete === true ? undefined : event;
+  }
+  if (last !== undefined) yield last;
 }

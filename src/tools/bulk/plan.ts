@@ -18,6 +18,11 @@ interface PlanOptions {
   readonly listener: PlanListener;
   /** Whether keys that exist are left as they are. */
   readonly onlyMissing: boolean;
+  /**
+   * Whether keys that have or had a lease are written too. They are usually locks or registrations, so writing them
+   * revives a released lock, or takes one from its holder.
+   */
+  readonly includesLeased: boolean;
 }
 
 const cachedLeasesMax = 10_000;
@@ -42,13 +47,23 @@ export class Plan {
     return this.counts.created + this.counts.changed + this.counts.deleted;
   }
 
-  /** Plans to take a key from `before`, as it is in the cluster, to `after`. Each key may be added once. */
-  async add({ before, after }: Change): Promise<void> {
+  /**
+   * Plans to take a key from `before`, as it is in the cluster, to `after`. Each key may be added once. Returns whether
+   * the key will be written.
+   */
+  async add({ before, after }: Change): Promise<boolean> {
     const { key } = (after ?? before)!;
     const isEqual = before && after && before.lease === after.lease && Buffer.compare(before.value, after.value) === 0;
-    if (isEqual || (before !== undefined && this.#options.onlyMissing)) return void this.counts.untouched++;
+    if (isEqual || (before !== undefined && this.#options.onlyMissing)) {
+      this.counts.untouched++;
+      return false;
+    }
     const lease = after?.lease ?? 0n;
-    if (lease !== 0n && !(await this.#hasLease(lease))) return this.#skip(key, "lease-ended");
+    const reason = await this.#leaseProblem(before?.lease ?? 0n, lease);
+    if (reason !== null) {
+      this.#skip(key, reason);
+      return false;
+    }
     // The copies keep a few changed keys from retaining whole responses.
     const write = {
       key: Buffer.from(key),
@@ -60,6 +75,7 @@ export class Plan {
     this.#writes[write.isDelete ? "deletes" : "puts"].add(write);
     this.counts[kindOf(write)]++;
     await this.#options.listener.planned?.({ before, after });
+    return true;
   }
 
   /** Throws what the writer throws, in which case only some keys have been written. */
@@ -79,6 +95,11 @@ export class Plan {
   #skip(key: Uint8Array, reason: SkipReason): void {
     this.counts.skipped++;
     this.#options.listener.skipped(key, reason);
+  }
+
+  async #leaseProblem(before: bigint, after: bigint): Promise<SkipReason | null> {
+    if (after !== 0n && !(await this.#hasLease(after))) return "lease-ended";
+    return this.#options.includesLeased || (before === 0n && after === 0n) ? null : "leased";
   }
 
   async #hasLease(id: bigint): Promise<boolean> {

@@ -15,6 +15,13 @@ interface Item {
 
 export const memoryBytesOf = ({ key, value }: Item): number => key.length + value.length + overheadBytes;
 
+/** Returns a copy that does not retain the response of which the key and the value are views. */
+export const detached = <T extends Item>(item: T): T => ({
+  ...item,
+  key: Buffer.from(item.key),
+  value: Buffer.from(item.value),
+});
+
 /** The file has no name, so it disappears however the process ends. */
 function openAnonymousFile(): number {
   const directory = mkdtempSync(join(tmpdir(), "etcdctl-"));

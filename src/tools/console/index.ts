@@ -3,7 +3,7 @@
  *
  * `http.ts` serves the page and guards its calls, `api/` implements the calls that `protocol.ts` defines, `values/`
  * decodes and masks values, and `browser/` is the page. This directory is a bundle of its own (scripts/bundle.ts), which
- * no other command loads.
+ * other commands load only to show the difference between Kubernetes objects.
  *
  * Thread: the caller's.
  *
@@ -15,4 +15,5 @@
  *   await running.close();
  */
 export { startConsole } from "./start.js";
+export { DecodedValue } from "./values/decoded-value.js";
 export type { Calls, ChangeBatch, Failure, RequestOf, ResponseOf } from "./protocol.js";

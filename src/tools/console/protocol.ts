@@ -31,12 +31,20 @@ export interface Calls {
   delete(request: { key: string; expected: number }): WriteResult;
   /** Fails with a conflict if any key under the prefix was written after `revision`. */
   deletePrefix(request: { prefix: string; revision: number }): { ok: boolean; deleted: number };
-  /** Only previews, unless `previewedAt` is the `revision` that a preview has returned. */
-  revertPrefix(request: { prefix: string; revision: number; onlyMissing: boolean; previewedAt?: number }): Record<
-    "created" | "changed" | "deleted" | "untouched" | "skipped" | "revision",
-    number
-  > & {
-    skippedKeys: { key: string; reason: "conflict" | "lease-ended" | "too-large" }[];
+  /**
+   * Only previews, unless `previewedAt` is the `revision` that a preview has returned. A plan with `warnings` is
+   * applied only if it `isConfirmed`.
+   */
+  revertPrefix(request: {
+    prefix: string;
+    revision: number;
+    onlyMissing: boolean;
+    includeLeased?: boolean;
+    previewedAt?: number;
+    isConfirmed?: boolean;
+  }): Record<"created" | "changed" | "deleted" | "untouched" | "skipped" | "revision", number> & {
+    skippedKeys: { key: string; reason: "conflict" | "leased" | "lease-ended" | "too-large" }[];
+    warnings: string[];
   };
   compact(request: { revision: number }): object;
 }

@@ -14,6 +14,7 @@ import {
 import type { Paint } from "../cli/index.js";
 import { KeyValueDescriptor } from "../../proto/index.js";
 import type { KeyValue } from "../../proto/index.js";
+import { isEncrypted, metadataOf } from "../kubernetes/index.js";
 import { messageJson } from "./display.js";
 import { keyRange } from "./range.js";
 import { Session } from "./session.js";
@@ -39,15 +40,28 @@ async function withValue(
 
 const styles = { "+": "green", "-": "red", "@": "cyan" } as const;
 
+/** Returns a value as text. A stored Kubernetes object is shown as in the console: as YAML, with its secrets masked. */
+async function valueText(kv: KeyValue | undefined): Promise<string> {
+  if (kv === undefined) return "";
+  // A manifest has no UID, and is shown as it was written.
+  if (!metadataOf(kv.value)?.uid) return textOf(kv.value);
+  const { DecodedValue } = await import("../console/index.js");
+  const decoded = new DecodedValue({ key: textOf(kv.key), value: kv.value }, "/", false);
+  if (decoded.views.includes("yaml")) return decoded.render("yaml", true);
+  return decoded.isSecret ? `${decoded.preview()}\n` : textOf(kv.value);
+}
+
 /** Formats a change like `diff -u`, with the key as the file name. */
 async function patchOf({ before, after }: Change, paint: Paint): Promise<string> {
   const { hunkLines } = await import("./unified-diff.js");
   const name = (kv: KeyValue): string => printable(textOf(kv.key));
   const header = (kv?: KeyValue): string =>
     kv === undefined ? "/dev/null" : `${name(kv)}${kv.modRevision === 0 ? "" : `\trevision ${kv.modRevision}`}`;
-  const value = (kv?: KeyValue): string => (kv === undefined ? "" : textOf(kv.value));
-  const [from, to] = [value(before), value(after)];
   if (before && after && Buffer.compare(before.value, after.value) === 0) return `Leases of ${name(after)} differ\n`;
+  if ([before, after].some((kv) => kv && isEncrypted(kv.value)))
+    return `Encrypted values of ${name((after ?? before)!)} differ\n`;
+  const [from, to] = [await valueText(before), await valueText(after)];
+  if (before && after && from === to) return `Values of ${name(after)} differ only in masked fields or managedFields\n`;
   if (from.includes("\0") || to.includes("\0")) return `Binary values of ${name((after ?? before)!)} differ\n`;
   return [`--- ${header(before)}`, `+++ ${header(after)}`, ...hunkLines(from, to).map((line) => printable(line, "\t"))]
     .map((line) => `${line[0]! in styles ? paint(styles[line[0] as keyof typeof styles], line) : line}\n`)

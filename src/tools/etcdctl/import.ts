@@ -16,7 +16,7 @@ import {
 import { boolFlag, standardFiles, stringFlag, uintFlag } from "../cli/index.js";
 import { encodings, RecordReader, type Pair } from "./import-records.js";
 import { InputError, jsonValues } from "./json-values.js";
-import { applyPlan, makePlan, planFlags, showResult, withWriter } from "./run-plan.js";
+import { applyPlan, newPlan, planFlags, showResult, withWriter } from "./run-plan.js";
 import { Session } from "./session.js";
 
 /** Maximum number of concurrent reads. */
@@ -107,7 +107,9 @@ with "key" and "value". It may be gzipped. All of it is validated before the fir
     if (total === 0)
       printError("Warning: the input has no keys; if it is an export, check that the export succeeded\n");
     if (flags.preview || flags["only-missing"]) {
-      const plan = await makePlan(invocation, session, (cluster) => changesOf(spool, cluster));
+      const cluster = await session.rangeReader();
+      const plan = newPlan(invocation, session, { reader: cluster, includesLeased: true });
+      for await (const change of changesOf(spool, cluster)) await plan.add(change);
       if (!flags.preview) await applyPlan(session, plan);
       return showResult(session, { applied: !flags.preview, ...plan.counts });
     }

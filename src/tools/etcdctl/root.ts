@@ -19,7 +19,7 @@ import { alarmCommand, compactionCommand, defragCommand, downgradeCommand, moveL
 import { makeMirrorCommand } from "./make-mirror.js";
 import { memberCommand } from "./member.js";
 import { putCommand } from "./put.js";
-import { revertCommand } from "./revert.js";
+import { revertCommand } from "./revert/index.js";
 import { snapshotCommand } from "./snapshot.js";
 import { statefulSetCommand } from "./statefulset.js";
 import { quotaCommand, rateCommand } from "./tenants.js";

@@ -23,6 +23,7 @@ const stopSignals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 const skipTexts: Readonly<Record<SkipReason, string>> = {
   conflict: "conflict: another client has changed it in the meantime",
+  leased: "it has or had a lease, as locks do; --include-leased reverts such keys too",
   "lease-ended": "its lease has ended",
   "too-large": "it exceeds --max-request-bytes, or a proxy's size limit",
 };
@@ -55,25 +56,35 @@ export async function withWriter(
   }
 }
 
-/** Reads all changes into a plan, according to `planFlags`. */
-export async function makePlan(
+export const printSkipped = (key: Uint8Array, why: string): void => printError(`Skipping ${quoteBytes(key)}: ${why}\n`);
+
+interface PlanSettings {
+  readonly reader: RangeReader;
+  readonly includesLeased: boolean;
+  /** Called for each change that becomes part of the plan. */
+  readonly onPlanned?: (change: Change) => void;
+}
+
+/** Returns an empty plan that follows `planFlags`. */
+export function newPlan(
   invocation: Invocation<Flags>,
   session: Session,
-  changesOf: (reader: RangeReader) => AsyncIterable<Change>,
-): Promise<Plan> {
+  { reader, includesLeased, onPlanned }: PlanSettings,
+): Plan {
   const { format } = session.display;
   // Otherwise the command would fail only after its writes.
   if (format !== "simple" && format !== "json")
     throw new CommandError(ExitCode.BadFeature, `${format} not supported as output format`);
   const { diff, "only-missing": onlyMissing } = invocation.flagSet.values(planFlags);
   const listener: PlanListener = {
-    ...(diff && { planned: (change) => showChange(session, change, invocation.environment) }),
-    skipped: (key, reason) => printError(`Skipping ${quoteBytes(key)}: ${skipTexts[reason]}\n`),
+    planned: async (change) => {
+      onPlanned?.(change);
+      if (diff) await showChange(session, change, invocation.environment);
+    },
+    skipped: (key, reason) => printSkipped(key, skipTexts[reason]),
   };
-  const reader = await session.rangeReader();
-  const plan = new Plan({ reader, listener, onlyMissing });
+  const plan = new Plan({ reader, listener, onlyMissing, includesLeased });
   invocation.cleanups.push(() => plan.close());
-  for await (const change of changesOf(reader)) await plan.add(change);
   return plan;
 }
 

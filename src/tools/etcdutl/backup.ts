@@ -29,11 +29,10 @@ import {
   type Invocation,
   type Flags,
 } from "../cli/index.js";
-import { BackupStateBuilder, type DeleteListener } from "../../server/index.js";
+import { BackupStateBuilder } from "../../server/index.js";
 import { keyFlag, keysOf } from "./encryption.js";
 import { withCommandErrors } from "./failure.js";
 import { Progress } from "./progress.js";
-import { withScratchDirectory } from "./scratch-directory.js";
 import { globalFlags, show } from "./show.js";
 
 const historyFlag = { history: stringFlag("History to use if the backup location holds several; see snapshot list") };
@@ -87,7 +86,7 @@ interface Location {
   readonly histories: readonly History[];
 }
 
-async function openLocation(location: string, invocation: Invocation<Flags>): Promise<Location> {
+export async function openLocation(location: string, invocation: Invocation<Flags>): Promise<Location> {
   const store = openBackupStore(location, { environment: invocation.environment, keys: await keysOf(invocation) });
   if (!isBackup(location)) throw new BackupError(`no backup found at ${location}: no such directory`);
   const histories = await readHistories(store);
@@ -120,7 +119,7 @@ export interface BuiltState extends Point {
   readonly history: string;
 }
 
-function onUnusable(file: string, { message }: Error): void {
+export function onUnusable(file: string, { message }: Error): void {
   log("warn", "cannot use a backup file; looking for another", { file, error: message });
 }
 
@@ -146,34 +145,6 @@ export async function buildState(
     return { ...point, path: await builder.finish(), history: history.id };
   } finally {
     progress.end();
-  }
-}
-
-/** Replays everything that a backup can restore, and reports each key that is deleted. Throws BackupError. */
-export async function replayDeletions(
-  location: string,
-  invocation: Invocation<Flags>,
-  onDelete: DeleteListener,
-): Promise<void> {
-  const { store, histories } = await openLocation(location, invocation);
-  const whole = chooseHistory(histories, targetOf(invocation.flagSet).history);
-  if (whole.snapshots.length === 0) throw new BackupError("the backup has no snapshot");
-  for (const { from, to } of rangesOf(whole)) {
-    log("info", "searching the backup", { "from-revision": from.revision, "to-revision": to.revision });
-    const history = { ...whole, snapshots: whole.snapshots.filter(({ index }) => index === from.index) };
-    const progress = new Progress("applying Raft entries", (entries) => `${entries} entries`);
-    await withScratchDirectory(async (directory) => {
-      const builder = new BackupStateBuilder(directory, onDelete);
-      await restoreState({
-        store,
-        history,
-        target: { revision: to.revision },
-        builder,
-        onUnusable,
-        onProgress: progress.update,
-      });
-      await builder.close();
-    }).finally(() => progress.end());
   }
 }
 

@@ -1,104 +1,63 @@
 /**
- * etcdutl snapshot events, an internal command with which `etcdctl revert` reads a backup or a snapshot. It prints the
- * stored changes under a prefix, oldest first, one per line:
- *
- *   PUT or DELETE, the revision, an mvccpb.KeyValue in base64 and, if it is known, the Unix time in milliseconds
+ * etcdutl snapshot events, an internal command with which `etcdctl revert` reads a backup or a snapshot. By default, it
+ * prints the records that lead to the state at --to-revision or --to-time. event-printer.ts describes the output.
  */
-import { revisionOf } from "../../backup/index.js";
-import { decodeKeyValue, encodeKeyValue } from "../../proto/index.js";
-import { Bucket, RevisionKeyReader } from "../../storage/backend/index.js";
-import { readRevisions } from "../../storage/mvcc/index.js";
-import { hasDigest } from "../../storage/snap/index.js";
-import {
-  badArguments,
-  boolFlag,
-  command,
-  CommandError,
-  ExitCode,
-  print,
-  type Flags,
-  type Invocation,
-} from "../cli/index.js";
-import { buildState, isBackup, replayDeletions, targetFlags, targetOf } from "./backup.js";
-import { checkDigest, openChecked } from "./database.js";
+import { chooseHistory, type RestoreTarget } from "../../backup/index.js";
+import { parseTime } from "../../platform/base/index.js";
+import { badArguments, boolFlag, command, stringFlag, type Invocation } from "../cli/index.js";
+import { buildState, isBackup, openLocation, targetFlags, targetOf } from "./backup.js";
 import { keyFlag, keysOf } from "./encryption.js";
+import { EventPrinter, type Coverage } from "./event-printer.js";
 import { withCommandErrors } from "./failure.js";
-import { historyOptions } from "./history.js";
+import { printAllWrites, printWritesSince } from "./replay-events.js";
 import { withScratchDirectory } from "./scratch-directory.js";
 import { withSnapshotInput } from "./snapshot-input.js";
-import { databaseFileAt, readBolt } from "./stored-database.js";
+import { databaseFileAt } from "./stored-database.js";
 
-const printedBytesMin = 64 << 10;
+const eventsFlags = {
+  ...targetFlags,
+  ...keyFlag,
+  changes: boolFlag("Print all changes, without the state that precedes them"),
+  replay: boolFlag("Print a state from before --since, and all changes from there to --until or the first gap"),
+  since: stringFlag("Revision or time for --replay"),
+  until: stringFlag("Revision or time for --replay"),
+};
 
-class EventPrinter {
-  readonly onlyDeletions: boolean;
-  readonly #prefix: Buffer;
-  #text = "";
+type EventsInvocation = Invocation<typeof eventsFlags>;
 
-  constructor(prefix: Buffer, onlyDeletions: boolean) {
-    this.#prefix = prefix;
-    this.onlyDeletions = onlyDeletions;
-  }
-
-  add(type: "PUT" | "DELETE", revision: number, kv: Uint8Array, timeMs?: number): void {
-    if (!this.#prefix.equals(decodeKeyValue(kv).key.subarray(0, this.#prefix.length))) return;
-    this.#text += `${type} ${revision} ${Buffer.from(kv).toString("base64")}${timeMs === undefined ? "" : ` ${timeMs}`}\n`;
-    if (this.#text.length >= printedBytesMin) this.flush();
-  }
-
-  flush(): void {
-    print(this.#text);
-    this.#text = "";
-  }
+function momentOf(text: string): RestoreTarget {
+  if (text === "") return {};
+  return /^\d+$/.test(text) ? { revision: Number(text) } : { timeMs: parseTime(text) };
 }
 
-/** Prints the records of a bbolt file, up to a revision or else all. */
-function printRecords(path: string, printer: EventPrinter, revision?: number): void {
-  if (hasDigest(path)) checkDigest(path);
-  const file = openChecked(path);
-  try {
-    if (file.bucket(Bucket.Key) === undefined)
-      throw new CommandError(ExitCode.Error, `${path} is not a database of etcd`);
-    const database = readBolt(path, file);
-    const { compactRevision, currentRevision } = readRevisions(historyOptions(database).backend, revisionOf(file));
-    revision ??= currentRevision;
-    if (revision < compactRevision || revision > currentRevision)
-      throw new CommandError(
-        ExitCode.Error,
-        `cannot read revision ${revision}: the snapshot covers revisions ${Math.max(1, compactRevision)} to ${currentRevision}`,
-      );
-    const record = new RevisionKeyReader();
-    for (const { key, value } of database.entries(Bucket.Key)) {
-      record.read(key, 0, key.length);
-      if (record.main > revision) break;
-      const isRevertible = record.tombstone && record.main > compactRevision;
-      if (isRevertible || !printer.onlyDeletions) printer.add(record.tombstone ? "DELETE" : "PUT", record.main, value);
-    }
-  } finally {
-    file.close();
-  }
-}
-
-async function printBackup(location: string, invocation: Invocation<Flags>, printer: EventPrinter): Promise<void> {
-  if (printer.onlyDeletions)
-    return replayDeletions(location, invocation, (key, revision, timeMs) =>
-      printer.add("DELETE", revision, encodeKeyValue({ key }), timeMs),
-    );
+async function printBackup(location: string, invocation: EventsInvocation, printer: EventPrinter): Promise<Coverage> {
+  const { changes, replay, since, until } = invocation.flags;
   const target = targetOf(invocation.flagSet);
+  if (changes || replay) {
+    const { store, histories } = await openLocation(location, invocation);
+    const backup = { store, history: chooseHistory(histories, target.history) };
+    if (changes) return printAllWrites(backup, printer);
+    return printWritesSince(backup, { since: momentOf(since), until: momentOf(until) }, printer);
+  }
   if (target.revision === undefined && target.timeMs === undefined)
-    throw badArguments("a continuous backup requires --to-revision or --to-time; --list-deletions helps to find them");
-  await withScratchDirectory(async (directory) =>
-    printRecords((await buildState(location, invocation, target, directory)).path, printer),
+    throw badArguments(
+      "a continuous backup requires --to-revision or --to-time, or --deleted-since; --list-deletions helps to find them",
+    );
+  return withScratchDirectory(async (directory) =>
+    printer.addDatabase((await buildState(location, invocation, target, directory)).path),
   );
 }
 
-async function printSnapshot(path: string, invocation: Invocation<Flags>, printer: EventPrinter): Promise<void> {
-  const { revision, timeMs, history } = targetOf(invocation.flagSet);
-  if (timeMs !== undefined || history !== undefined)
-    throw badArguments(`--to-time and --history require a continuous backup, but ${path} is not a directory`);
-  await withSnapshotInput(
+async function printSnapshot(path: string, invocation: EventsInvocation, printer: EventPrinter): Promise<Coverage> {
+  const { changes, replay } = invocation.flags;
+  const target = targetOf(invocation.flagSet);
+  const [since, until] = [momentOf(invocation.flags.since), momentOf(invocation.flags.until)];
+  if (target.history !== undefined || [target, since, until].some(({ timeMs }) => timeMs !== undefined))
+    throw badArguments(`times and --history require a continuous backup, but ${path} is not a directory`);
+  const options = { revision: (replay ? until : target).revision, isLimit: replay, onlyChanges: changes };
+  return withSnapshotInput(
     databaseFileAt(path),
-    (boltPath) => printRecords(boltPath, printer, revision),
+    (boltPath) => printer.addDatabase(boltPath, options),
     await keysOf(invocation),
   );
 }
@@ -107,13 +66,12 @@ export const eventsCommand = command({
   use: "events <backup or snapshot> <prefix in hex>",
   short: "",
   isHidden: true,
-  flags: { ...targetFlags, ...keyFlag, deletions: boolFlag("Print only the deletions that can be reverted") },
+  flags: eventsFlags,
   run: (invocation) =>
     withCommandErrors(async () => {
       const [source, prefix] = invocation.args;
       if (source === undefined || prefix === undefined) throw badArguments("snapshot events requires two arguments");
-      const printer = new EventPrinter(Buffer.from(prefix, "hex"), invocation.flags.deletions);
-      await (isBackup(source) ? printBackup : printSnapshot)(source, invocation, printer);
-      printer.flush();
+      const printer = new EventPrinter(Buffer.from(prefix, "hex"));
+      printer.end(await (isBackup(source) ? printBackup : printSnapshot)(source, invocation, printer));
     }),
 });

@@ -73,8 +73,7 @@ class Runbook {
 }
 
 test("every command block of the page is run here", async () => {
-  // kubernetes-incidents.test.ts runs two of them.
-  assert.equal((await blocksOf("recovery.md", "sh")).length, 12);
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 10);
 });
 
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {

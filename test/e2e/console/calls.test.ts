@@ -119,6 +119,22 @@ testWithBoth("a recursive delete removes no more than it counted", async (t, { e
   assert.equal(await client.count(), 2);
 });
 
+test("reverting a prefix leaves locks alone, and needs confirmation to delete all keys", async (t) => {
+  const { client, api } = await start(t);
+  const empty = { prefix: "a/", revision: await client.put("other", ""), onlyMissing: false };
+  await assert.rejects(api.call("revertPrefix", empty), /No key had this prefix/);
+  await client.put("a/setting", "");
+  await client.put("a/lock", "", { lease: (await client.leases.grant(3600)).id });
+  const { revision: previewedAt, deleted, skippedKeys, warnings } = await api.call("revertPrefix", empty);
+  assert.deepEqual([deleted, skippedKeys], [1, [{ key: "a/lock", reason: "leased" }]]);
+  assert.match(warnings.join(), /deletes all selected keys/);
+  await assert.rejects(api.call("revertPrefix", { ...empty, previewedAt }), /needs confirmation/);
+  assert.equal(await client.count(), 3);
+  await api.call("revertPrefix", { ...empty, previewedAt, isConfirmed: true });
+  assert.deepEqual([await client.count(), (await client.get("a/lock"))?.key], [2, "a/lock"]);
+  assert.equal((await api.call("revertPrefix", { ...empty, includeLeased: true })).deleted, 1);
+});
+
 testWithBoth("history is paged, and ends at the key's creation or at a compaction", async (t, { etcd }) => {
   const { client, api } = await start(t, etcd);
   const revisions: number[] = [];

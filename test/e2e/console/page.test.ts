@@ -163,6 +163,18 @@ test("create, edit, delete and revert show conflicts, on a real etcd", async (t)
   await press(page, "Revert 2 keys");
   await see(page, "app/late was changed by another client");
   assert.deepEqual([await stored(), (await client.get("app/late"))?.value], ["replicas: 1\n", "newer"]);
+
+  await page.keyboard.press("Escape");
+  await press(page, "Revert prefix…");
+  await dialog.getByLabel("Revision").fill("1");
+  await dialog.getByLabel("Only create missing keys").uncheck();
+  await press(page, "Preview");
+  await see(page, "This revert deletes 2 keys");
+  assert.equal(await dialog.getByRole("button", { name: "Revert 2 keys" }).isDisabled(), true);
+  await dialog.getByLabel("Revert anyway").check();
+  await press(page, "Revert 2 keys");
+  await see(page, "To undo this");
+  assert.equal(await client.count(), 0);
 });
 
 test("old keys, large values, managedFields, CBOR secrets and the heaviest clients", async (t) => {

@@ -110,7 +110,7 @@ testWithBoth("a revert restores or reports each key, and overwrites no concurren
     };
     const reader = new RangeReader({ invoke }, hangMs);
     const listener: PlanListener = { skipped: (key, reason) => skipped.set(Buffer.from(key).toString(), reason) };
-    const plan = new Plan({ reader, listener, onlyMissing });
+    const plan = new Plan({ reader, listener, onlyMissing, includesLeased: true });
     let outcome = "complete";
     try {
       for await (const change of alignKeys(

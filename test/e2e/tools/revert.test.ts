@@ -3,45 +3,11 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { gzipSync } from "node:zlib";
 import { extendedTest, test, testWithBoth, until } from "../../support/index.js";
-import { programPath, ToolHarness } from "./harness.js";
-
-interface Tools {
-  readonly harness: ToolHarness;
-  /** Runs command lines, which must succeed, and returns the last one's output. */
-  readonly ctl: (...lines: string[]) => Promise<string>;
-  readonly fails: (line: string, code: number, error: RegExp) => Promise<void>;
-  readonly contents: () => Promise<string>;
-}
-
-async function start(t: TestContext, ...args: Parameters<typeof ToolHarness.start>): Promise<Tools> {
-  const harness = await ToolHarness.start(...args);
-  t.after(() => harness.stop());
-  const wordsOf = (line: string): string[] => line.replaceAll("DIR", harness.directory).split(" ");
-  const ctl = async (...lines: string[]): Promise<string> => {
-    let output = "";
-    for (const line of lines) output = await harness.ctl(...wordsOf(line));
-    return output;
-  };
-  const fails: Tools["fails"] = async (line, code, error) => {
-    const result = await harness.run(wordsOf(line));
-    assert.match(result.stderr, error);
-    assert.equal(result.code, code);
-  };
-  return {
-    harness,
-    ctl,
-    fails,
-    contents: async () =>
-      (await ctl("get --prefix "))
-        .trim()
-        .replace(/(.*)\n(.*)\n?/g, "$1=$2 ")
-        .trim(),
-  };
-}
+import { programPath } from "./harness.js";
+import { start } from "./revert-harness.js";
 
 /** Revisions 2 to 5, and then 6 to 9. */
 const original = ["put p/a 1", "put p/b 1", "put p/c 1", "put p/d 1"];
@@ -123,7 +89,13 @@ test("revert reports ended leases, and rejects bad arguments and missing permiss
   await fails("revert p/ --to-revision=3 --apply -w table", 4, /not supported/);
   await fails("revert p/ --to-revision=99 --apply", 1, /future revision/);
   await fails("revert p/ --to-revision=3 --apply --match=a --match=b", 1, /only one expression/);
-  await fails("revert typo/ --to-revision=3", 0, /no key is selected/);
+  for (const flag of ["--apply", "--diff"])
+    await fails(`revert typo/ --to-revision=3 ${flag}`, 1, /no key is selected/);
+  await fails("revert p/ --to-revision=1 --only-missing --apply", 1, /no key is selected/);
+  for (const flags of ["=0", "=", "=yesterday", "=2026-01-01T00:00:00Z", "=3 --to-revision=2", "=3 --deleted-until=2"])
+    await fails(`revert p/ --apply --deleted-since${flags}`, 128, /^Error: --deleted-/);
+  for (const flag of ["--namespace=", "--namespace=a/b", "--deleted-until=3"])
+    await fails(`revert p/ --to-revision=3 --apply ${flag}`, 128, /^Error: --/);
   assert.equal(await contents(), "");
 
   await ctl(
@@ -179,10 +151,10 @@ test("a preview shows a changed lease, and warns of an empty source", async (t) 
   const { ctl, fails } = await start(t);
   const lease = (await ctl("lease grant 3600")).split(" ")[1];
   assert.match(
-    await ctl("put p/a 1", `put p/a 1 --lease=${lease}`, "revert p/ --to-revision=2 --diff"),
+    await ctl("put p/a 1", `put p/a 1 --lease=${lease}`, "revert p/ --to-revision=2 --diff --include-leased"),
     /^Leases of p\/a differ\n/,
   );
-  await fails("revert p/ --to-revision=1", 0, /the revert deletes all of them/);
+  await fails("revert p/ --to-revision=1 --include-leased", 0, /deletes all selected keys/);
 });
 
 test("import --only-missing continues after a key that exceeds gRPC's message limit", async (t) => {
@@ -212,14 +184,14 @@ extendedTest("a million keys are reverted in bounded memory", async (t) => {
   const { header } = JSON.parse(await ctl("snapshot save DIR/s.db", "get p -w json")) as {
     header: { revision: number };
   };
-  for (const source of [`--to-revision=${header.revision}`, "--from=s.db"]) {
-    await ctl("del p/ --prefix");
+  for (const source of [`--to-revision=${header.revision}`, "--from=s.db", "--deleted-since"]) {
+    const deletion = JSON.parse(await ctl("del p/ --prefix -w json")) as { header: { revision: number } };
     const args = [
       "--max-old-space-size=128",
       programPath("etcdctl"),
       "revert",
       "p/",
-      source,
+      source === "--deleted-since" ? `${source}=${deletion.header.revision}` : source,
       "--apply",
       `--endpoints=${harness.endpoint}`,
     ];

@@ -1,6 +1,6 @@
 /** Reverts a prefix from the cluster's history, like `etcdctl revert`. */
 import { keyToString } from "../../../client/library/keys.js";
-import { alignKeys, BatchWriter, Plan, RangeReader, type PlanListener } from "../../bulk/index.js";
+import { alignKeys, BatchWriter, Plan, planRevert, RangeReader, type PlanListener } from "../../bulk/index.js";
 import type { ResponseOf } from "../protocol.js";
 import type { Context } from "./connection.js";
 import { failureOf, RequestError } from "./failure.js";
@@ -24,18 +24,20 @@ export async function revertPrefix(context: Context, fields: Fields): Promise<Re
     skipped: (key, reason) =>
       void (skippedKeys.length < reportedKeysMax && skippedKeys.push({ key: keyToString(key), reason })),
   };
-  const plan = new Plan({ reader, listener, onlyMissing: fields.flag("onlyMissing") });
+  const [onlyMissing, includesLeased] = [fields.flag("onlyMissing"), fields.flag("includeLeased")];
+  const plan = new Plan({ reader, listener, onlyMissing, includesLeased });
   try {
     const revision = previewedAt ?? (await reader.get({ ...range, countOnly: true })).header!.revision;
-    for await (const change of alignKeys(
-      reader.keys({ ...range, revision }),
-      reader.keys({ ...range, revision: target }),
-    )) {
-      read.signal.throwIfAborted();
-      await plan.add(change);
+    const changes = alignKeys(reader.keys({ ...range, revision }), reader.keys({ ...range, revision: target }));
+    const { matchesNothing, hazards } = await planRevert(plan, changes, read.signal);
+    if (matchesNothing) throw new RequestError("invalid", `No key had this prefix at revision ${target}.`);
+    const warnings = hazards.map(({ text }) => `This revert ${text}.`);
+    if (previewedAt !== undefined) {
+      if (warnings.length > 0 && !fields.flag("isConfirmed"))
+        throw new RequestError("invalid", `${warnings.join(" ")} That needs confirmation.`);
+      await plan.apply(writer);
     }
-    if (previewedAt !== undefined) await plan.apply(writer);
-    return { ...plan.counts, revision, skippedKeys };
+    return { ...plan.counts, revision, skippedKeys, warnings };
   } catch (error) {
     if (writer.writtenCount + writer.uncertainCount === 0) throw (error as Error).cause ?? error;
     throw new RequestError(

@@ -2,9 +2,10 @@
  * Recognizes the format of a stored value, and renders it. Every view of a value goes through this class, which offers
  * no view that would expose a secret unless it was revealed.
  */
+import { kubernetesMagic } from "../../kubernetes/index.js";
 import type { ValuePage, View } from "../protocol.js";
 import { isObject, parseJson, printDocument, type Document } from "./document.js";
-import { decodeKubernetes, kubernetesMagic } from "./kubernetes.js";
+import { decodeKubernetes } from "./kubernetes.js";
 import { containsSecret, declaresCborSecret, declaresSecret, isSecretKey, masked } from "./secrets.js";
 import { bufferOf, plainTextOf, spacedHex } from "./source.js";
 

@@ -2,12 +2,10 @@
  * Decodes the protobuf form in which Kubernetes stores its built-in types, into the JSON form that kubectl shows. A
  * field that the schema lacks appears under its number, as "#7".
  */
+import { kubernetesMagic, Parts, wireFields, type WireField } from "../../kubernetes/index.js";
 import { depthMax, exactNumber, parseJson, type Document } from "./document.js";
 import { groupPackages, messages } from "./gen/kubernetes-schema.js";
 import { plainTextOf } from "./source.js";
-import { wireFields, type WireField } from "./wire.js";
-
-export const kubernetesMagic = "k8s\0";
 
 interface SchemaField {
   /** Empty if the fields of this one are inlined into its parent. */
@@ -34,33 +32,6 @@ function schemaOf(type: string): ReadonlyMap<number, SchemaField> {
     schemas.set(type, new Map(fields));
   }
   return schemas.get(type)!;
-}
-
-/** The fields of a small message with a fixed layout. */
-class Parts {
-  readonly #fields: readonly WireField[];
-
-  constructor(bytes: Buffer) {
-    this.#fields = wireFields(bytes);
-  }
-
-  get isEmpty(): boolean {
-    return this.#fields.length === 0;
-  }
-
-  get(number: number): WireField["value"] | undefined {
-    return this.#fields.findLast((field) => field.number === number)?.value;
-  }
-
-  bytes(number: number): Buffer {
-    const value = this.get(number);
-    return typeof value === "object" ? value : empty;
-  }
-
-  integer(number: number): number {
-    const value = this.get(number);
-    return typeof value === "bigint" ? Number(value) : 0;
-  }
 }
 
 function timeOf(parts: Parts, hasMicroseconds: boolean): Document {

@@ -11,6 +11,7 @@ type Result = ResponseOf<"revertPrefix">;
 
 const reasons = {
   conflict: "was changed by another client",
+  leased: "has or had a lease",
   "lease-ended": "had a lease that has ended",
   "too-large": "is too large",
 };
@@ -20,11 +21,13 @@ const writesOf = ({ created, changed, deleted }: Result): number => created + ch
 export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClose: () => void }) {
   const { refresh } = useShared();
   const action = useAction();
-  const [input, setInput] = useState({ revision: "", onlyMissing: true });
+  const [input, setInput] = useState({ revision: "", onlyMissing: true, includeLeased: false });
   const [previewed, setPreviewed] = useState<{ input: object; result: Result }>();
   const [applied, setApplied] = useState<Result>();
-  const request = { prefix, revision: Number(input.revision), onlyMissing: input.onlyMissing };
+  const [confirmed, setConfirmed] = useState<Result>();
+  const request = { ...input, prefix, revision: Number(input.revision) };
   const preview = previewed?.input === input ? previewed.result : undefined;
+  const isConfirmed = confirmed === preview;
 
   if (applied !== undefined) {
     const summary = `Reverted ${counted(writesOf(applied), "key")}.`;
@@ -45,7 +48,7 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
   const load = async (): Promise<void> => setPreviewed({ input, result: await call("revertPrefix", request) });
   const apply = async (): Promise<void> => {
     try {
-      setApplied(await call("revertPrefix", { ...request, previewedAt: preview!.revision }));
+      setApplied(await call("revertPrefix", { ...request, previewedAt: preview!.revision, isConfirmed }));
     } finally {
       setPreviewed(undefined);
     }
@@ -57,7 +60,7 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
           label: `Revert ${counted(writesOf(preview), "key")}`,
           action,
           isDanger: true,
-          body: writesOf(preview) === 0 ? undefined : apply,
+          body: writesOf(preview) === 0 || (preview.warnings.length > 0 && !isConfirmed) ? undefined : apply,
         };
   return (
     <Dialog title="Revert prefix" onClose={onClose} confirm={confirm}>
@@ -82,6 +85,14 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
         />
         Only create missing keys
       </label>
+      <label class="row">
+        <input
+          type="checkbox"
+          checked={input.includeLeased}
+          onChange={(event) => setInput({ ...input, includeLeased: event.currentTarget.checked })}
+        />
+        Include keys with leases, such as locks
+      </label>
       {preview && (
         <>
           <Facts
@@ -92,7 +103,23 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
               Untouched: numberText(preview.untouched),
             }}
           />
+          {preview.deleted > 0 && (
+            <Notice tone="warn">This revert deletes {counted(preview.deleted, "key")} that did not exist then.</Notice>
+          )}
           <Skipped result={preview} />
+          {preview.warnings.length > 0 && (
+            <>
+              <Notice tone="bad">{preview.warnings.join(" ")}</Notice>
+              <label class="row">
+                <input
+                  type="checkbox"
+                  checked={isConfirmed}
+                  onChange={(event) => setConfirmed(event.currentTarget.checked ? preview : undefined)}
+                />
+                Revert anyway
+              </label>
+            </>
+          )}
         </>
       )}
     </Dialog>

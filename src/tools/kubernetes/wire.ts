@@ -1,11 +1,13 @@
 /** Splits a protobuf message into its fields, without a schema. */
-import { ProtoError, WireReader, WireType } from "../../../proto/index.js";
+import { ProtoError, WireReader, WireType } from "../../proto/index.js";
 
 export interface WireField {
   readonly number: number;
   /** A bigint for a varint or a fixed-width number, and bytes for everything else. */
   readonly value: bigint | Buffer;
 }
+
+const empty = Buffer.alloc(0);
 
 /** Throws RangeError if the bytes are not a message. */
 export function wireFields(bytes: Buffer): WireField[] {
@@ -39,5 +41,39 @@ function readValue(reader: WireReader, bytes: Buffer, tag: number): bigint | Buf
       return BigInt(bytes.readInt32LE(start));
     default:
       throw new RangeError("a tag is invalid");
+  }
+}
+
+/** The fields of a small message with a fixed layout. */
+export class Parts {
+  readonly #fields: readonly WireField[];
+
+  constructor(bytes: Buffer) {
+    this.#fields = wireFields(bytes);
+  }
+
+  get isEmpty(): boolean {
+    return this.#fields.length === 0;
+  }
+
+  get(number: number): WireField["value"] | undefined {
+    return this.#fields.findLast((field) => field.number === number)?.value;
+  }
+
+  bytes(number: number): Buffer {
+    const value = this.get(number);
+    return typeof value === "object" ? value : empty;
+  }
+
+  /** Returns each occurrence of a repeated message. */
+  all(number: number): Parts[] {
+    return this.#fields.flatMap((field) =>
+      field.number === number && typeof field.value === "object" ? [new Parts(field.value)] : [],
+    );
+  }
+
+  integer(number: number): number {
+    const value = this.get(number);
+    return typeof value === "bigint" ? Number(value) : 0;
   }
 }
