@@ -16,6 +16,7 @@ import {
   LogOutputError,
   memoryBudget,
   memoryLimitBytesMin,
+  productVersion,
   sampleHeap,
   sourceStack,
   type LogLevel,
@@ -57,7 +58,6 @@ import {
 } from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
 import { exitBySignal, exitOnFatalSignalsAsInit } from "./exit-by-signal.js";
-import { productVersion } from "./version.js";
 
 /** Time limit for a graceful shutdown, excluding the leadership transfer. After it, the process exits anyway. */
 const stopMsMax = 1000;

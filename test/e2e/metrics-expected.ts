@@ -22,6 +22,7 @@ export const legacyMetrics: readonly string[] = [
 export const extensionMetrics: readonly string[] = [
   "etcd_divergence_detected",
   "etcd_divergence_history_info",
+  "etcd_divergence_peer_info",
   "etcd_divergence_peers",
   "etcd_divergence_quarantined",
   "etcd_divergence_verified_index",
@@ -29,6 +30,7 @@ export const extensionMetrics: readonly string[] = [
   "etcd_server_storage_degraded",
   "etcd_server_withdrawn",
   "etcd_disk_space_low",
+  "etcd_ts_build_info",
 ];
 
 const slow = "increases only when the machine is briefly slow";

@@ -241,6 +241,11 @@ export const definitions = {
     help: "Always 1. The label is the ID of this member's lineage, and is empty until the member has one.",
     labels: ["identity"],
   },
+  etcd_divergence_peer_info: {
+    kind: "gauge",
+    help: "1 for each peer that differs from this member. Its state is quarantined if it last said so, otherwise differs.",
+    labels: ["To", "state"],
+  },
   etcd_divergence_peers: {
     kind: "gauge",
     isExtension: true,
@@ -614,6 +619,11 @@ export const definitions = {
     isExtension: true,
     help: "Unix time in seconds of the earliest expiry among the certificates or revocation lists in a TLS file.",
     labels: ["file"],
+  },
+  etcd_ts_build_info: {
+    kind: "gauge",
+    help: "Always 1. The labels are the release of etcd-ts that this member runs, and the Git commit of its build.",
+    labels: ["revision", "version"],
   },
   etcd_wal_fsync_duration_seconds: {
     kind: "histogram",

@@ -71,11 +71,12 @@ export class DivergenceCheck implements PeerGuard {
     if (reason !== null) this.#quarantine(reason);
   }
 
-  /** Number of peers that differ from this member or are quarantined. */
-  get divergedPeers(): number {
-    return [...this.#peers.values()].filter(
-      ({ difference, claim }) => difference !== null || claim?.isQuarantined === true,
-    ).length;
+  /** The peers that differ from this member or are quarantined. */
+  get divergedPeers(): { readonly id: bigint; readonly isQuarantined: boolean }[] {
+    return [...this.#peers].flatMap(([id, { difference, claim }]) => {
+      const isQuarantined = claim?.isQuarantined === true;
+      return isQuarantined || difference !== null ? { id, isQuarantined } : [];
+    });
   }
 
   /** The highest Raft index at which a peer is known to have had this member's state, or 0. */

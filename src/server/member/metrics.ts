@@ -2,6 +2,7 @@
  * Registers the server's metrics on the main thread. Each component keeps its own counts, which are copied into the
  * metrics at collection time.
  */
+import { productVersion } from "../../platform/base/index.js";
 import { featureGateStates } from "../../platform/config/index.js";
 import { registry, type Registry } from "../../platform/metrics/index.js";
 import { memberIdText, serverVersionText } from "../../state/membership/index.js";
@@ -50,6 +51,7 @@ function addDivergenceMetrics(to: Registry, { core, divergence, history }: EtcdS
   const diverged = to.gauge("etcd_divergence_detected");
   const quarantined = to.gauge("etcd_divergence_quarantined");
   const peers = to.gauge("etcd_divergence_peers");
+  const peerInfo = to.gaugeVector("etcd_divergence_peer_info");
   const verified = to.gauge("etcd_divergence_verified_index");
   const info = to.gaugeVector("etcd_divergence_history_info");
   to.onCollect(() => {
@@ -57,7 +59,11 @@ function addDivergenceMetrics(to: Registry, { core, divergence, history }: EtcdS
     info.with({ identity: history.identity.join() }).set(1);
     diverged.set(Number(core.isDiverged));
     quarantined.set(Number(core.isQuarantined));
-    peers.set(divergence.divergedPeers);
+    const { divergedPeers } = divergence;
+    peers.set(divergedPeers.length);
+    peerInfo.clear();
+    for (const { id, isQuarantined } of divergedPeers)
+      peerInfo.with({ To: memberIdText(id), state: isQuarantined ? "quarantined" : "differs" }).set(1);
     verified.set(divergence.verifiedIndex);
   });
 }
@@ -73,6 +79,8 @@ function addLeaseMetrics(to: Registry, server: EtcdServer): void {
 
 function addConstants(to: Registry, server: EtcdServer): void {
   to.gaugeVector("etcd_server_version").with({ server_version: serverVersionText }).set(1);
+  const { revision, version } = productVersion();
+  to.gaugeVector("etcd_ts_build_info").with({ revision, version }).set(1);
   to.gaugeVector("etcd_server_id")
     .with({ server_id: memberIdText(server.memberId) })
     .set(1);
