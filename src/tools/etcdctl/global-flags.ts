@@ -4,7 +4,7 @@ import { durationFlag, intFlag, stringFlag, stringListFlag, boolFlag } from "../
 /** Flags that every command accepts. Each has an environment variable: ETCDCTL_DIAL_TIMEOUT sets --dial-timeout. */
 export const globalFlags = {
   endpoints: stringListFlag("Members to connect to, as comma-separated URLs or host:port pairs", ["127.0.0.1:2379"]),
-  debug: boolFlag("Print the effective value of every global flag, including passwords, to standard error"),
+  debug: boolFlag("Print the effective value of every global flag to standard error. Passwords and tokens are masked"),
   "write-out": stringFlag(
     "Output format: simple, json, fields, table or protobuf. Not every command supports all of them",
     "simple",

@@ -169,9 +169,14 @@ export async function readConnectionSettings(
 
 const variableOf = (name: string): string => `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`;
 
+/** The part of each flag's value that --debug must not print. */
+const secretParts: Readonly<Record<string, RegExp>> = { password: /.+/s, "auth-jwt-token": /.+/s, user: /(?<=:).+/s };
+
 function variableLine(name: string, flags: Readonly<Record<string, unknown>>): string {
   const value = flags[name];
-  return `${variableOf(name)}=${Array.isArray(value) ? `[${value.join(" ")}]` : String(value)}`;
+  const text = Array.isArray(value) ? `[${value.join(" ")}]` : String(value);
+  const secret = secretParts[name];
+  return `${variableOf(name)}=${secret === undefined ? text : text.replace(secret, "(not shown)")}`;
 }
 
 /** Logs a failed attempt. Otherwise its cause would be lost when a retry or the deadline replaces the error. */

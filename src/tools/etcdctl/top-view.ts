@@ -40,6 +40,36 @@ interface Sample {
   readonly readMs: number | undefined;
 }
 
+/** What an update shows of one member. Unknown values are null. */
+interface Figures {
+  readonly endpoint: string;
+  readonly id: string | null;
+  readonly role: "leader" | "follower" | "learner" | "no leader" | "unknown";
+  readonly lag: number | null;
+  readonly dbBytes: number | null;
+  readonly memoryBytes: number | null;
+  readonly callsPerSecond: number | null;
+  readonly readsPerSecond: number | null;
+  readonly writesPerSecond: number | null;
+  readonly readMs: number | null;
+  readonly fsyncMs: number | null;
+  readonly commitMs: number | null;
+  readonly error: string | null;
+}
+
+/** One update, as `-w json` prints it. */
+interface Update {
+  readonly time: string;
+  readonly members: readonly Figures[];
+  /** The heaviest clients and prefixes, and a sentence for each member whose clients they do not cover. */
+  readonly load: { readonly tables: ReturnType<typeof loadTables>; readonly unknown: readonly string[] };
+  /** The prefixes with the most changes, or the reason why they are unknown. */
+  readonly changes: {
+    readonly prefixes: readonly { readonly name: string; readonly perSecond: number }[];
+    readonly error: string | null;
+  };
+}
+
 class Member {
   readonly endpoint: string;
   /** Why the last poll failed; empty if it succeeded. */
@@ -96,39 +126,24 @@ class Member {
     return undefined;
   }
 
-  /** The cells under `stateTitles`. */
-  stateRow(leader: StatusResponse | undefined, paint: Paint): readonly string[] {
+  figures(leader: StatusResponse | undefined): Figures {
     const { status } = this;
-    if (status === undefined) return [printable(this.endpoint), paint("red", "unknown"), unknown, unknown, unknown];
-    if (status.leader === 0n)
-      return [printable(this.endpoint), paint("red", "no leader"), unknown, bytesText(status.dbSize), this.#memory()];
-    const isLeader = status.leader === status.header?.memberId;
-    const lag = Math.max(0, (leader?.raftIndex ?? status.raftIndex) - status.raftAppliedIndex);
-    return [
-      printable(this.endpoint),
-      isLeader ? paint("green", "leader") : status.isLearner ? "learner" : "follower",
-      lag > lagHighlighted ? paint("red", String(lag)) : String(lag),
-      bytesText(status.dbSize),
-      this.#memory(),
-    ];
-  }
-
-  /** The cells under `loadTitles`. */
-  loadRow(): readonly string[] {
-    return [
-      printable(this.endpoint),
-      this.#callRate(),
-      this.#callRate(["Range"]),
-      this.#callRate(["Put", "Txn", "DeleteRange"]),
-      this.#now?.readMs === undefined ? unknown : `${this.#now.readMs.toFixed(1)}ms`,
-      this.#mean("etcd_disk_wal_fsync_duration_seconds"),
-      this.#mean("etcd_disk_backend_commit_duration_seconds"),
-    ];
-  }
-
-  #memory(): string {
-    const bytes = this.#now?.metrics?.get("process_resident_memory_bytes");
-    return bytes === undefined ? unknown : bytesText(bytes);
+    const hasLeader = status !== undefined && status.leader !== 0n;
+    return {
+      endpoint: this.endpoint,
+      id: status?.header?.memberId.toString(16) ?? null,
+      role: roleOf(status),
+      lag: hasLeader ? Math.max(0, (leader ?? status).raftIndex - status.raftAppliedIndex) : null,
+      dbBytes: status?.dbSize ?? null,
+      memoryBytes: this.#now?.metrics?.get("process_resident_memory_bytes") ?? null,
+      callsPerSecond: this.#callRate(),
+      readsPerSecond: this.#callRate(["Range"]),
+      writesPerSecond: this.#callRate(["Put", "Txn", "DeleteRange"]),
+      readMs: this.#now?.readMs ?? null,
+      fsyncMs: this.#meanMs("etcd_disk_wal_fsync_duration_seconds"),
+      commitMs: this.#meanMs("etcd_disk_backend_commit_duration_seconds"),
+      error: this.error || null,
+    };
   }
 
   /** Returns the total increase of a counter since the previous poll, if known, for all or the given gRPC methods. */
@@ -143,39 +158,55 @@ class Member {
     return total(now) - total(before);
   }
 
-  #callRate(methods?: readonly string[]): string {
+  #callRate(methods?: readonly string[]): number | null {
     const increase = this.#increase("grpc_server_handled_total", methods);
-    if (increase === undefined) return unknown;
-    return String(Math.round((increase * 1000) / (this.#now!.atMs - this.#before!.atMs)));
+    // A restart resets the counters.
+    if (increase === undefined || increase < 0) return null;
+    return (increase * 1000) / (this.#now!.atMs - this.#before!.atMs);
   }
 
-  #mean(histogram: string): string {
+  #meanMs(histogram: string): number | null {
     const [sum, count] = [this.#increase(`${histogram}_sum`), this.#increase(`${histogram}_count`)];
-    if (sum === undefined || count === undefined || count <= 0) return unknown;
-    return `${((sum / count) * 1000).toFixed(1)}ms`;
+    return sum === undefined || count === undefined || count <= 0 ? null : (sum / count) * 1000;
   }
+}
+
+function roleOf(status: StatusResponse | undefined): Figures["role"] {
+  if (status === undefined) return "unknown";
+  if (status.leader === 0n) return "no leader";
+  return status.leader === status.header?.memberId ? "leader" : status.isLearner ? "learner" : "follower";
 }
 
 const stateTitles = ["endpoint", "role", "lag", "db size", "memory"];
 const loadTitles = ["endpoint", "calls/s", "reads/s", "writes/s", "read", "fsync", "commit"];
 
-function membersText(members: readonly Member[], paint: Paint, width: number): string {
-  const leader = members.find(
-    ({ status }) => status !== undefined && status.leader === status.header?.memberId,
-  )?.status;
-  const errors = members.filter(({ error }) => error !== "");
+const cellOf = (value: number | null, format: (value: number) => string): string =>
+  value === null ? unknown : format(value);
+
+function stateRow({ endpoint, role, lag, dbBytes, memoryBytes }: Figures, paint: Paint): string[] {
   return [
-    columnsText(
-      stateTitles,
-      members.map((member) => member.stateRow(leader, paint)),
-      width,
-    ) + errors.map(({ endpoint, error }) => errorLine(`${endpoint}: ${error}`, width)).join(""),
-    columnsText(
-      loadTitles,
-      members.map((member) => member.loadRow()),
-      width,
-    ),
-  ].join("\n");
+    printable(endpoint),
+    role === "leader" ? paint("green", role) : lag === null ? paint("red", role) : role,
+    cellOf(lag, (entries) => (entries > lagHighlighted ? paint("red", String(entries)) : String(entries))),
+    ...[dbBytes, memoryBytes].map((bytes) => cellOf(bytes, bytesText)),
+  ];
+}
+
+function loadRow(figures: Figures): string[] {
+  const { endpoint, callsPerSecond, readsPerSecond, writesPerSecond, readMs, fsyncMs, commitMs } = figures;
+  return [
+    printable(endpoint),
+    ...[callsPerSecond, readsPerSecond, writesPerSecond].map((each) => cellOf(each, (rate) => rate.toFixed(0))),
+    ...[readMs, fsyncMs, commitMs].map((each) => cellOf(each, (ms) => `${ms.toFixed(1)}ms`)),
+  ];
+}
+
+function membersText(members: readonly Figures[], paint: Paint, width: number): string {
+  const errors = members.map(({ endpoint, error }) =>
+    error === null ? "" : errorLine(`${endpoint}: ${error}`, width),
+  );
+  const states = members.map((member) => stateRow(member, paint));
+  return `${columnsText(stateTitles, states, width)}${errors.join("")}\n${columnsText(loadTitles, members.map(loadRow), width)}`;
 }
 
 const errorLine = (text: string, width: number): string => `${shortened(printable(text), width)}\n`;
@@ -210,40 +241,55 @@ class Prefixes {
     this.#counts.set(prefix, (this.#counts.get(prefix) ?? 0) + 1);
   }
 
-  /** Returns the table of the busiest prefixes, and resets the counts. */
-  drainText(seconds: number, width: number, isServing: boolean): string {
-    if (this.#error !== "") return errorLine(`cannot watch keys: ${this.#error}`, width);
+  /** Returns the busiest prefixes, and resets the counts. */
+  drain(seconds: number, isServing: boolean): Update["changes"] {
+    if (this.#error !== "") return { prefixes: [], error: `cannot watch keys: ${this.#error}` };
     const busiest = [...this.#counts].sort(([, a], [, b]) => b - a).slice(0, prefixesShown);
     this.#counts = new Map();
-    const rows = busiest.map(([prefix, count]) => [printable(prefix), (count / seconds).toFixed(1)]);
-    if (rows.length > 0) return columnsText(["prefix", "changes/s"], rows, width);
-    return isServing ? "no keys changed\n" : "changes unknown: no endpoint serves reads\n";
+    return {
+      prefixes: busiest.map(([prefix, count]) => ({ name: printable(prefix), perSecond: count / seconds })),
+      error: isServing || busiest.length > 0 ? null : "changes unknown: no endpoint serves reads",
+    };
   }
 }
 
+function changesText({ prefixes, error }: Update["changes"], width: number): string {
+  if (error !== null) return errorLine(error, width);
+  const rows = prefixes.map(({ name, perSecond }) => [name, perSecond.toFixed(1)]);
+  return rows.length > 0 ? columnsText(["prefix", "changes/s"], rows, width) : "no keys changed\n";
+}
+
+function loadOf(members: readonly Member[], { limit, cluster }: TopOptions): Update["load"] {
+  const tables = loadTables(members.flatMap(({ load }) => load?.value ?? [])).map((table) => ({
+    ...table,
+    clients: table.clients.slice(0, limit),
+    prefixes: table.prefixes.slice(0, limit),
+  }));
+  const gaps = members.flatMap(({ endpoint, load }) =>
+    load?.value
+      ? []
+      : `${endpoint}: clients unknown: ${load === undefined ? "no status" : (load.error ?? "no load accounting")}`,
+  );
+  if (!cluster && members.some(({ clusterSize }) => clusterSize > members.length))
+    gaps.push("clients of the other members are not shown; use --cluster");
+  return { tables, unknown: gaps };
+}
+
 /** Returns the tables of the heaviest clients and prefixes. */
-function loadText(members: readonly Member[], { limit, cluster }: TopOptions, width: number): string {
-  const tables = loadTables(members.flatMap(({ load }) => load?.value ?? []));
+function loadText(load: Update["load"], width: number): string {
   const cells = (title: string, rows: readonly LoadRow[]): string[][] =>
-    rows
-      .slice(0, limit)
-      .map(({ name, amountText, share }) => [name, `${amountText} ${title}`, `${Math.round(100 * share)}%`]);
+    rows.map(({ name, amountText, share }) => [name, `${amountText} ${title}`, `${Math.round(100 * share)}%`]);
   const texts = (["clients", "prefixes"] as const).map((kind) => {
-    const rows = tables.flatMap((table) => cells(table.title, table[kind]));
+    const rows = load.tables.flatMap((table) => cells(table.title, table[kind]));
     return rows.length === 0
       ? ""
       : `${columnsText([kind === "clients" ? "heaviest clients" : "heaviest keys", "last minute", "share"], rows, width)}\n`;
   });
-  const gaps = members.flatMap(({ endpoint, load }) =>
-    load?.value
-      ? []
-      : errorLine(
-          `${endpoint}: clients unknown: ${load === undefined ? "no status" : (load.error ?? "no load accounting")}`,
-          width,
-        ),
-  );
-  const isPartial = !cluster && members.some(({ clusterSize }) => clusterSize > members.length);
-  return [...texts, ...gaps, isPartial ? "clients of the other members are not shown; use --cluster\n" : ""].join("");
+  return [...texts, ...load.unknown.map((gap) => errorLine(gap, width))].join("");
+}
+
+function updateText({ members, load, changes }: Update, paint: Paint, width: number): string {
+  return `${membersText(members, paint, width)}\n${loadText(load, width)}${changesText(changes, width)}`;
 }
 
 /** Returns each member once. A given endpoint is preferred, because an advertised URL may not work from here. */
@@ -280,7 +326,7 @@ export async function runTop(session: Session, options: TopOptions, paint: Paint
   let members = given;
   try {
     if (options.cluster) members = await clusterMembers(session, given);
-    await showUpdates(members, prefixes, options, paint);
+    await showUpdates(members, prefixes, { ...options, isJson: session.display.format === "json" }, paint);
   } finally {
     for (const { probe } of new Set([...given, ...members])) probe.close();
   }
@@ -289,25 +335,29 @@ export async function runTop(session: Session, options: TopOptions, paint: Paint
 async function showUpdates(
   members: readonly Member[],
   prefixes: Prefixes,
-  options: TopOptions,
+  options: TopOptions & { readonly isJson: boolean },
   paint: Paint,
 ): Promise<void> {
-  const { interval, count } = options;
-  const isLive = isTerminal(standardFiles.output);
+  const { interval, count, isJson } = options;
+  const isLive = !isJson && isTerminal(standardFiles.output);
+  const pollsMax = count > 0 ? count : count < 0 || isLive ? Infinity : 1;
   await Promise.all(members.map((member) => member.poll()));
-  for (let polls = 0, lastMs = performance.now(); polls < (count || (isLive ? Infinity : 1)); polls++) {
+  for (let polls = 0, lastMs = performance.now(); polls < pollsMax; polls++) {
     await new Promise((resolve) => setTimeout(resolve, interval));
     await Promise.all(members.map((member) => member.poll()));
     const nowMs = performance.now();
-    const width = (isLive && process.stdout.columns) || defaultWidth;
-    const changes = prefixes.drainText(
-      (nowMs - lastMs) / 1000,
-      width,
-      members.some(({ error }) => error === ""),
-    );
+    const leader = members.find(({ status }) => roleOf(status) === "leader")?.status;
+    const isServing = members.some(({ error }) => error === "");
+    const update: Update = {
+      time: new Date().toISOString(),
+      members: members.map((member) => member.figures(leader)),
+      load: loadOf(members, options),
+      changes: prefixes.drain((nowMs - lastMs) / 1000, isServing),
+    };
     lastMs = nowMs;
+    const width = (isLive && process.stdout.columns) || defaultWidth;
     const separator = isLive ? "\x1b[H\x1b[J" : polls > 0 ? "\n" : "";
-    print(`${separator}${membersText(members, paint, width)}\n${loadText(members, options, width)}${changes}`);
+    print(isJson ? `${JSON.stringify(update)}\n` : separator + updateText(update, paint, width));
   }
   if (members.every(({ status }) => status === undefined))
     throw new CommandError(ExitCode.Error, "could not get the status of any endpoint");

@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { candidates, execute, type Command } from "../../../src/tools/cli/index.js";
 import { etcdctl } from "../../../src/tools/etcdctl/index.js";
 import { etcdutl } from "../../../src/tools/etcdutl/index.js";
-import { base64, callAt, freePorts } from "../../support/index.js";
+import { base64, callAt, freePorts, type JsonObject } from "../../support/index.js";
 import { runInProcess } from "../run-in-process.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { programEnv, runProgram } from "../pair.js";
@@ -54,6 +54,45 @@ test("top fits 80 columns with long endpoints and keys", async () => {
   const lines = (await topWhileWriting(`/${"k".repeat(200)}`, longEndpoint)).split("\n");
   assert.match(lines[1]!, /^http:\/\/127.*….* leader /);
   assert.equal(Math.max(...lines.map((line) => line.length)), 80);
+});
+
+test("top -w json prints one object per update, and formats that it lacks are rejected", async () => {
+  const updatesOf = async (...args: string[]) =>
+    (await harness.ctl("top", "--interval=50ms", "-w", "json", ...args))
+      .split(/(?<=\n)/)
+      .map(
+        (line) => JSON.parse(line) as { time: string; members: JsonObject[]; load: JsonObject; changes: JsonObject },
+      );
+  assert.equal((await updatesOf("--count=3")).length, 3);
+  const [update, ...others] = await updatesOf();
+  assert.deepEqual([Object.keys(update!), others], [["time", "members", "load", "changes"], []]);
+  const { endpoint, role, lag, dbBytes, callsPerSecond, error } = update!.members[0]!;
+  assert.deepEqual([endpoint, role, lag, error], [harness.endpoint, "leader", 0, null]);
+  assert.deepEqual([typeof dbBytes, typeof callsPerSecond], ["number", "number"]);
+  assert.deepEqual(update!.changes, { prefixes: [], error: null });
+  assert.match(await harness.ctl("top", "--interval=1ms", "-w", "table"), /^ENDPOINT/);
+  for (const format of ["fields", "protobuf"])
+    assert.equal(
+      (await harness.run(["top", "-w", format])).stderr,
+      `Error: ${format} not supported as output format\n`,
+    );
+});
+
+test("top --count=-1 continues until its reader leaves", async () => {
+  const line = `${programPath("etcdctl")} --endpoints=${harness.endpoint} top -w json --interval=1ms --count=-1 | head -n 4`;
+  const { stdout } = await runProgram("/bin/sh", ["-c", line], { env: { PATH: programEnv["PATH"] } });
+  assert.equal(stdout.match(/^\{"time".*\}$/gm)?.length, 4);
+});
+
+test("--debug masks passwords and tokens", async () => {
+  const printed = async (...flags: string[]): Promise<string[]> => {
+    const { stderr } = await harness.run(["--debug", ...flags, "get", "k"]);
+    assert.doesNotMatch(stderr, /secret/);
+    return stderr.match(/^ETCDCTL_(AUTH_JWT_TOKEN|PASSWORD|USER)=.+/gm)!.map((line) => line.slice("ETCDCTL_".length));
+  };
+  assert.deepEqual(await printed("--user=ann:secret:secret"), ["USER=ann:(not shown)"]);
+  assert.deepEqual(await printed("--user=ann", "--password=secret\nsecret"), ["PASSWORD=(not shown)", "USER=ann"]);
+  assert.deepEqual(await printed("--auth-jwt-token=secret"), ["AUTH_JWT_TOKEN=(not shown)"]);
 });
 
 test("top fails if it cannot get the status of any endpoint", async () => {
