@@ -21,13 +21,13 @@ export const programEnv: NodeJS.ProcessEnv = {
 export const runProgram = (
   program: string,
   args: readonly string[],
-  options: { stdin?: string; env?: NodeJS.ProcessEnv } = {},
+  options: { stdin?: string; env?: NodeJS.ProcessEnv; cwd?: string } = {},
 ): Promise<ProgramResult> =>
   new Promise((resolve, reject) => {
     const child = execFile(
       program,
       args,
-      { env: options.env ?? programEnv, timeout: hangMs, maxBuffer: 64 << 20 },
+      { env: options.env ?? programEnv, cwd: options.cwd, timeout: hangMs, maxBuffer: 64 << 20 },
       (error, stdout, stderr) => {
         if (error !== null && typeof error.code !== "number") reject(error);
         else resolve({ stdout, stderr, code: error === null ? 0 : Number(error.code) });

@@ -92,6 +92,7 @@ export interface MemberRow {
   readonly error: string | null;
   /** Why the member sends its clients to the other members, or null. */
   readonly withdrawal: string | null;
+  readonly isQuarantined: boolean;
   /** Whether other members are connected to it. */
   readonly isSeenByPeers: boolean;
   readonly status: {

@@ -10,8 +10,10 @@ import { ownCertificatesOf } from "./certificates.js";
 import { MemberProbe, observe, urlOf } from "./member-probe.js";
 import { probePort } from "./port-probe.js";
 import {
+  compactRevisionOf,
   dataShareOf,
   largeDataShare,
+  servingVotersOf,
   type Alarm,
   type ClusterState,
   type EndpointState,
@@ -35,6 +37,8 @@ interface CollectOptions {
   readonly prefixes?: boolean;
   /** Whether to list the leases. Defaults to true. */
   readonly leases?: boolean;
+  /** Whether to look for a large deletion, for which one member counts its keys repeatedly. Defaults to true. */
+  readonly deletions?: boolean;
 }
 
 /** The first responses of an endpoint. */
@@ -100,11 +104,12 @@ class Collector {
       revision: Math.max(0, ...statuses.map(({ header }) => header?.revision ?? 0)),
     };
     const hashRevision = hashRevisionOf(responding);
-    const [members, hasQuorum, usage, leases] = await Promise.all([
+    const [members, hasQuorum, usage, leases, deletion] = await Promise.all([
       Promise.all(located.map((member) => this.#examine(member, newest, hashRevision))),
       quorumAt(responding),
       this.#usage(responding),
       this.#leases(responding),
+      this.#deletion(responding),
     ]);
     const endpoints = (await given).map((contact, i) => endpointOf(contact, allLists[i]!));
     return {
@@ -117,6 +122,7 @@ class Collector {
       hashRevision,
       usage,
       leases,
+      deletion,
       ownCertificates: ownCertificatesOf(
         this.#options.client.tls,
         members.flatMap(({ ports }) => ports.flatMap(({ certificates }) => certificates?.value ?? [])),
@@ -197,6 +203,13 @@ class Collector {
     const voters = responding.filter(({ isLearner, status }) => !isLearner && status.value!.leader !== 0n);
     const voter = voters.find(({ id, status }) => status.value!.leader === id) ?? voters[0];
     return voter?.probe!.leases() ?? { error: "no responding voter has a leader" };
+  }
+
+  async #deletion(members: readonly Located[]): Promise<ClusterState["deletion"]> {
+    if (this.#options.deletions === false) return notRequested;
+    const [voter] = servingVotersOf({ members });
+    if (voter === undefined) return { error: "no voter serves reads" };
+    return voter.probe!.deletion(voter.status.value!, compactRevisionOf(voter) ?? 0);
   }
 
   async #usage(responding: readonly Located[]): Promise<ClusterState["usage"]> {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Metrics } from "../../client/index.js";
-import { decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
+import { decodeResponseHeader, decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
 import type { Finding } from "./checks/check.js";
 import { diagnose, type CheckResult } from "./diagnose.js";
 import type { ClusterState, MemberState } from "./state.js";
@@ -41,6 +41,7 @@ function resultOf(check: string, members: MemberState[], more: Partial<ClusterSt
     usage: null,
     ownCertificates: [],
     leases: unknown,
+    deletion: { value: null },
     ...more,
   };
   return diagnose(state, { heartbeatMs: 100, electionMs: 1000 }).find(({ name }) => name === check)!;
@@ -79,7 +80,7 @@ test("without a quorum, the advice preserves the data of the surviving members",
   assert.match(fixFor(leaderless(1)), /continue from an intact member.*Restore a backup only if/);
   assert.match(
     fixFor(member(1, {}, { etcd_divergence_detected: 1 })),
-    /^Delete nothing yet.*--force-new-cluster-keep-wal/,
+    /^First copy the data directory.* Delete nothing yet.*--force-new-cluster-keep-wal/,
   );
 });
 
@@ -189,4 +190,99 @@ test("a check does not pass on what it could not examine", () => {
   }
   assert.equal(resultOf("quota", [{ ...member(1), metrics: unknown }]).status, "skipped");
   assert.equal(resultOf("ports", [member(1)]).status, "not-applicable");
+});
+
+const header = { ...decodeResponseHeader(new Uint8Array(0)), revision: 30_000 };
+const history = (compacted: number): Record<string, number> => ({
+  etcd_debugging_mvcc_current_revision: header.revision,
+  etcd_debugging_mvcc_compact_revision: compacted,
+  etcd_debugging_mvcc_keys_total: 5,
+});
+const full = (metrics = history(0)): MemberState => member(1, { header, dbSize: 3.9e6, dbSizeInUse: 3.9e6 }, metrics);
+const contained = full({ ...history(0), 'etcd_contained_prefix{prefix="/a/"}': 1 });
+const nospace = { alarms: [{ type: "NOSPACE", memberId: 1n }] };
+const snapshotFirst = /^First save a snapshot[^`]*`etcdctl snapshot save \S+ --endpoints=http:\/\/m1`\. /;
+
+test("advice that discards anything begins with a snapshot, and says what is lost", () => {
+  const compacts =
+    /`etcdctl compact 30000 [^`]*`\. A compaction permanently discards overwritten values and deleted keys/;
+  const diverged = [member(1), member(2), member(3, {}, { etcd_divergence_quarantined: 1 })];
+  const cases: [readonly Finding[], ...RegExp[]][] = [
+    [findingsOf("quota", [full()]), compacts],
+    [findingsOf("quota", [full()], nospace), compacts],
+    [findingsOf("quota", [contained]), compacts, /only a snapshot or backup has the keys that you delete/],
+    [findingsOf("compaction", [full()]), compacts, /retention=1h`\. From then on/],
+    [findingsOf("failure-tolerance", [member(1), member(2), silent(3)]), /cannot rejoin with its data/],
+    [findingsOf("consistency", diverged), /cannot rejoin with its data/, /loses every write that this member does not/],
+    [
+      findingsOf("quorum", [leaderless(1), silent(2), silent(3)], { hasQuorum: { value: false } }),
+      /keep-wal\. That removes all other members/,
+      /A restore loses every write/,
+    ],
+  ];
+  for (const [[finding], ...losses] of cases)
+    for (const pattern of [snapshotFirst, ...losses]) assert.match(finding!.fix, pattern);
+});
+
+test("the snapshot is from a member that serves, and does not overwrite the one from before a compaction", () => {
+  const fileAfter = (compacted: number): string =>
+    /snapshot save (\S+)/.exec(findingsOf("quota", [full(history(compacted))])[0]!.fix)![1]!;
+  assert.deepEqual([fileAfter(0), fileAfter(29_000)], ["snapshot-0-30000.db", "snapshot-29000-30000.db"]);
+  const members = [member(3, { header }, { etcd_divergence_detected: 1 }), leaderless(2), member(1)];
+  assert.match(findingsOf("consistency", members)[0]!.fix, snapshotFirst);
+});
+
+test("after a large deletion, no advice leads with a compaction", () => {
+  const losses = [{ prefix: Buffer.from("/config/"), before: 900, after: 2 }];
+  const more = { deletion: { value: { revision: 7, losses } }, usage: unknown };
+  const [finding] = findingsOf("deletions", [full()], more);
+  assert.deepEqual([finding!.severity, ...finding!.evidence], ["info", "/config/: 900 keys at revision 7, and 2 now"]);
+  assert.match(finding!.fix, new RegExp(`${snapshotFirst.source}.*\`etcdctl revert /config/ --list-deletions\``));
+  for (const [{ fix }] of [
+    findingsOf("quota", [full()], { ...more, ...nospace }),
+    findingsOf("quota", [contained], more),
+    findingsOf("compaction", [full()], more),
+  ] as [Finding][])
+    assert.match(
+      fix,
+      new RegExp(`${snapshotFirst.source}Do not compact yet.*--list-deletions.*--quota-backend-bytes.*etcdctl compact`),
+    );
+  for (const deletion of [unknown, { value: "denied" as const }])
+    assert.match(
+      findingsOf("quota", [full()], { deletion })[0]!.fix,
+      /could not look for recent deletions.*etcdctl compact/,
+    );
+});
+
+test("a member that its peers report as diverged is not reported as silent", () => {
+  const reporting = (state: string): MemberState[] => [
+    ...[1, 2].map((id) => member(id, {}, { [`etcd_divergence_peer_info{To="3",state="${state}"}`]: 1 })),
+    silent(3),
+  ];
+  const reachable = [member(1), member(2), member(3, {}, { etcd_divergence_quarantined: 1 })];
+  for (const members of [reporting("quarantined"), reachable])
+    assert.deepEqual(headlines(findingsOf("failure-tolerance", members)), [
+      "critical: 1 member is quarantined, which leaves no voter to spare",
+    ]);
+  assert.deepEqual(findingsOf("failure-tolerance", reporting("differs")), []);
+  assert.deepEqual(evidenceOf(findingsOf("consistency", reporting("differs"))), ["m3 differs from m1, m2"]);
+});
+
+test("a missing measurement is pending after a start, and a gap later", () => {
+  const statusAfter = (check: string, seconds: number): string => {
+    const metrics = { process_start_time_seconds: nowSeconds - seconds, etcd_backup_late: 0 };
+    return resultOf(check, [member(1, {}, metrics), member(2, {}, metrics)]).status;
+  };
+  for (const check of ["disk-latency", "peer-latency", "backups"]) assert.equal(statusAfter(check, 5), "pending");
+  for (const check of ["disk-latency", "peer-latency"]) assert.equal(statusAfter(check, 3600), "skipped");
+});
+
+test("different releases of etcd-ts are a version skew, but etcd next to etcd-ts is not", () => {
+  const running = (id: number, series: string): MemberState => member(id, { version: "3.7.5" }, { [series]: 1 });
+  const ours = running(1, 'etcd_ts_build_info{version="0.2.0"}');
+  assert.deepEqual(findingsOf("versions", [ours, running(2, 'etcd_server_version{server_version="3.7.5"}')]), []);
+  assert.deepEqual(evidenceOf(findingsOf("versions", [ours, running(2, "nodejs_version_info")])), [
+    "m1 runs etcd-ts 0.2.0, which reports 3.7.5",
+    "m2 runs etcd-ts (unknown release), which reports 3.7.5",
+  ]);
 });

@@ -1,17 +1,19 @@
 /**
  * Diagnoses a cluster of etcd-ts or etcd members, for `etcdctl doctor` and the console. `collectState` does all the
- * I/O and returns plain data. `diagnose` is a pure function of that data.
+ * I/O and returns plain data. `diagnose` is a pure function of that data. The limits at which a check reports a
+ * finding are named constants next to that check.
  *
  * Thread: the caller's.
  *
  * Invariants: no key, alarm or setting is changed. Only the given endpoints and the URLs in the member list are
  * contacted. Every step has a time limit. A check that lacks data for a member is never reported as passed.
+ * Advice that discards data begins with a snapshot, and says what is lost (safeguards.ts).
  *
  *   const state = await collectState({ client: { endpoints, tls, user }, timeoutMs: 5000 });
  *   const results = diagnose(state, { heartbeatMs: 100, electionMs: 1000 });
  *
  *   // For frequent refreshes, omit the steps that read the whole database.
- *   await collectState({ client, timeoutMs: 2000, hashes: false, prefixes: false });
+ *   await collectState({ client, timeoutMs: 2000, hashes: false, prefixes: false, deletions: false });
  */
 export { collectState } from "./collect.js";
 export { checkNames, diagnose, type CheckResult } from "./diagnose.js";
@@ -20,10 +22,13 @@ export { StateRefresher } from "./refresh.js";
 export {
   backupMsOf,
   certificatesOf,
+  isQuarantined,
   isSeenByPeers,
   loadGapsOf,
   loadReportsOf,
   quotaOf,
+  serverOf,
+  serverText,
   withdrawalOf,
   type ClusterState,
 } from "./state.js";

@@ -20,7 +20,8 @@ import {
   type Method,
   type StatusResponse,
 } from "../../proto/index.js";
-import { leakedLeasesMin, type LeaseSurvey, type Observed } from "./state.js";
+import { DeletionSearch } from "./deletion.js";
+import { leakedLeasesMin, type ClusterState, type LeaseSurvey, type Observed } from "./state.js";
 
 const leasesSampled = 32;
 /** The key that `etcdctl endpoint health` reads. */
@@ -100,6 +101,16 @@ export class MemberProbe {
     });
     // A lease that has ended since it was listed has no TTL.
     return { count, sample: (await Promise.all(lookups)).filter(({ ttl }) => ttl > 0) };
+  }
+
+  deletion(status: StatusResponse, compactRevision: number): Promise<ClusterState["deletion"]> {
+    const history = { revision: status.header?.revision ?? 0, compactRevision, dbBytes: status.dbSizeInUse };
+    return observe(
+      new DeletionSearch(this.client, { ...history, timeoutMs: this.#timeoutMs }).run().catch((error: unknown) => {
+        if (error instanceof ErrPermissionDenied) return "denied" as const;
+        throw error;
+      }),
+    );
   }
 
   hash(revision: number): Promise<Observed<HashKVResponse>> {

@@ -79,6 +79,20 @@ export interface Alarm {
   readonly memberId: bigint;
 }
 
+/** The number of keys under a prefix at an old revision, and now. The empty prefix leaves out the keys with leases. */
+export interface KeyLoss {
+  readonly prefix: Uint8Array;
+  readonly before: number;
+  readonly after: number;
+}
+
+export interface Deletion {
+  /** A revision at which the keys still existed. It may be long before their deletion. */
+  readonly revision: number;
+  /** The largest first. Never empty. */
+  readonly losses: readonly KeyLoss[];
+}
+
 export interface ClusterState {
   /** Unix time of the collection. */
   readonly nowMs: number;
@@ -94,6 +108,8 @@ export interface ClusterState {
   /** The summary of the whole key space, followed by those of the prefixes that dominate it. Null if not needed. */
   readonly usage: Observed<readonly UsageSummary[]> | null;
   readonly leases: Observed<LeaseSurvey>;
+  /** A large deletion that is still in the history, or null. "denied" if the user may not read all keys. */
+  readonly deletion: Observed<Deletion | "denied" | null>;
   /** The certificates of doctor's own --cert and --cacert. */
   readonly ownCertificates: readonly Certificate[];
 }
@@ -112,8 +128,71 @@ export function dataShareOf(member: Pick<MemberState, "status" | "metrics">): nu
   return (member.status.value?.dbSizeInUse ?? 0) / (quotaOf(member) ?? Infinity);
 }
 
+/** The first responses of a member. */
+type Responses = Pick<MemberState, "status" | "metrics">;
+
+export const compactRevisionOf = ({ metrics }: Responses): number | undefined =>
+  metrics.value?.get("etcd_debugging_mvcc_compact_revision");
+
+/** Returns the voters that serve reads of their own data, the most up to date first. */
+export function servingVotersOf<T extends Responses & Pick<MemberState, "isLearner">>(state: {
+  readonly members: readonly T[];
+}): T[] {
+  const rank = (member: T): number =>
+    Number(withdrawalOf(member) === undefined) + 2 * Number(member.status.value!.leader !== 0n);
+  const revision = ({ status }: T): number => status.value!.header?.revision ?? 0;
+  return state.members
+    .filter(({ isLearner, status }) => !isLearner && status.value !== undefined)
+    .filter(({ metrics }) => !["detected", "quarantined"].some((name) => metrics.value?.get(`etcd_divergence_${name}`)))
+    .sort((a, b) => rank(b) - rank(a) || revision(b) - revision(a));
+}
+
+/** Returns the members that report this one as being quarantined, or as differing from them. */
+export function witnessesOf(
+  { members }: ClusterState,
+  { id }: MemberState,
+  state: "quarantined" | "differs",
+): MemberState[] {
+  return members.filter(({ metrics }) =>
+    metrics.value
+      ?.series("etcd_divergence_peer_info")
+      .some(({ labels }) => labels["To"] === id?.toString(16) && labels["state"] === state),
+  );
+}
+
+/** A quarantined member may never have published a client URL to its peers, so their reports count too. */
+export function isQuarantined(state: ClusterState, member: MemberState): boolean {
+  const own = member.metrics.value;
+  return own === undefined
+    ? witnessesOf(state, member, "quarantined").length > 0
+    : own.get("etcd_divergence_quarantined") === 1;
+}
+
+/** The program that a member runs. */
+interface Server {
+  readonly name: "etcd" | "etcd-ts";
+  /** Null if the member does not report it. */
+  readonly release: string | null;
+}
+
+/** Returns null if the member's metrics are unavailable, because Status is the same for both programs. */
+export function serverOf({ metrics }: Responses): Server | null {
+  const labelOf = (metric: string, label: string): string | null =>
+    metrics.value?.series(metric)[0]?.labels[label] ?? null;
+  if (metrics.value === undefined) return null;
+  const release = labelOf("etcd_ts_build_info", "version");
+  return release !== null || metrics.value.series("nodejs_version_info").length > 0
+    ? { name: "etcd-ts", release }
+    : { name: "etcd", release: labelOf("etcd_server_version", "server_version") };
+}
+
+export function serverText(member: Responses): string {
+  const server = serverOf(member);
+  return server === null ? "unknown" : `${server.name} ${server.release ?? "(unknown release)"}`;
+}
+
 /** Returns why the member has withdrawn from service, if it has. */
-export function withdrawalOf({ metrics }: MemberState): string | undefined {
+export function withdrawalOf({ metrics }: Responses): string | undefined {
   return metrics.value?.series("etcd_server_withdrawn").find(({ value }) => value === 1)?.labels["reason"];
 }
 

@@ -5,9 +5,12 @@ import {
   checkNames,
   collectState,
   diagnose,
+  isQuarantined,
   loadGapsOf,
   loadReportsOf,
   loadTables,
+  serverOf,
+  serverText,
   type CheckResult,
   type ClusterState,
   type Finding,
@@ -38,6 +41,7 @@ const colors = {
   info: "blue",
   passed: "green",
   skipped: "yellow",
+  pending: "gray",
   "not-applicable": "gray",
 } as const;
 
@@ -57,6 +61,7 @@ export async function runDoctor(
     client: { endpoints, ...security },
     timeoutMs: flags["command-timeout"],
     leases: !ignore.includes("leases"),
+    deletions: !ignore.includes("deletions"),
     hashes: !ignore.includes("consistency"),
     prefixes: !ignore.includes("prefixes") || !ignore.includes("compaction"),
   });
@@ -92,14 +97,45 @@ function findingsOf(results: readonly CheckResult[]): Finding[] {
 function verdictOf(results: readonly CheckResult[]): Verdict {
   const worst = findingsOf(results)[0]?.severity;
   if (worst === "critical" || worst === "warning") return worst;
-  return results.some(({ status, reasons }) => status !== "not-applicable" && reasons.length > 0)
+  return results.some(({ status, reasons }) => (status === "skipped" || status === "findings") && reasons.length > 0)
     ? "incomplete"
     : "healthy";
 }
 
+function roleOf(state: ClusterState, member: ClusterState["members"][number]): string {
+  const status = member.status.value;
+  if (isQuarantined(state, member)) return "quarantined";
+  if (status === undefined) return "unknown";
+  if (member.isLearner) return "learner";
+  return status.leader === 0n ? "no leader" : status.leader === member.id ? "leader" : "follower";
+}
+
+function memberLines(state: ClusterState): string[] {
+  const rows = state.members
+    .toSorted((a, b) => a.name.localeCompare(b.name))
+    .map((member) =>
+      [member.name, roleOf(state, member), serverText(member), member.endpoint || "-"].map((cell) => printable(cell)),
+    );
+  const table = [["MEMBER", "ROLE", "SERVER", "ENDPOINT"], ...rows];
+  const padded = (cell: string, i: number): string => cell.padEnd(Math.max(...table.map((row) => row[i]!.length)));
+  return ["", ...table.map((row) => row.map(padded).join("  ").trimEnd())];
+}
+
 function jsonOf(state: ClusterState, checks: readonly CheckResult[], verdict: Verdict): string {
-  const members = state.members.map(({ id, name, endpoint, isLearner, status }) => {
-    return { id: id?.toString(16), name, endpoint, isLearner, version: status.value?.version, error: status.error };
+  const members = state.members.map((member) => {
+    const { id, name, endpoint, isLearner, status } = member;
+    const server = serverOf(member);
+    return {
+      id: id?.toString(16),
+      name,
+      endpoint,
+      isLearner,
+      role: roleOf(state, member),
+      version: status.value?.version,
+      server: server?.name ?? null,
+      release: server?.release ?? null,
+      error: status.error,
+    };
   });
   return `${JSON.stringify({ verdict, members, checks, load: { tables: loadTables(loadReportsOf(state.members)), unknown: loadGapsOf(state.members) } })}\n`;
 }
@@ -121,6 +157,8 @@ function loadLines({ members }: ClusterState): string[] {
   ];
 }
 
+const sentencePerLine = (fix: string): string => fix.replace(/(?<=\.) (?=[A-Z])/g, "\n       ");
+
 /** Member names and error messages come from the cluster, so they are escaped. */
 function textOf(state: ClusterState, results: readonly CheckResult[], verdict: Verdict, paint: Paint): string {
   const nameWidth = Math.max(...checkNames.map((name) => name.length));
@@ -134,10 +172,10 @@ function textOf(state: ClusterState, results: readonly CheckResult[], verdict: V
         : `: ${status === "findings" ? "did not examine " : ""}${printable(reasons[0]!)}${more}`;
     return `${name.padEnd(nameWidth)}  ${paint(colors[label], label.replace("-", " "))}${note}`;
   });
-  if (verdict !== "unreachable") lines.push(...loadLines(state));
+  if (verdict !== "unreachable") lines.push(...memberLines(state), ...loadLines(state));
   for (const { severity, summary, evidence, fix } of findingsOf(results)) {
     lines.push("", `${paint(colors[severity], severity.toUpperCase())}: ${paint("bold", printable(summary))}`);
-    lines.push(...evidence.map((line) => `  - ${printable(line)}`), `  Fix: ${printable(fix)}`);
+    lines.push(...evidence.map((line) => `  - ${printable(line)}`), `  Fix: ${sentencePerLine(printable(fix))}`);
   }
   return `${lines.join("\n")}\n\nResult: ${verdict}\n`;
 }

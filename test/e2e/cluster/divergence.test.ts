@@ -109,6 +109,16 @@ test("an intact member does not join two emptied ones, and its data can replace 
   assert.deepEqual(await keysOf(b), ["new"]);
   const { stdout } = await runOwnEtcdctl(["doctor", `--endpoints=127.0.0.1:${b.clientPort},127.0.0.1:${a.clientPort}`]);
   assert.match(stdout, new RegExp(`${a.name} .*is quarantined[^]*Delete nothing`));
+  // The majority has never learned the member's client URL.
+  let report = "";
+  await until(
+    async () => {
+      ({ stdout: report } = await runOwnEtcdctl(["doctor", `--endpoints=127.0.0.1:${b.clientPort}`]));
+      return report.includes(`${a.name} is quarantined`);
+    },
+    () => report,
+  );
+  assert.doesNotMatch(report, /did not respond/);
 
   await stop(a, b, c);
   a.relaunch();

@@ -27,6 +27,7 @@ test("every finding has a scenario, which also runs on etcd unless etcd cannot c
     "backup-late",
     "client-certificate-expiry",
     "member-diverged",
+    "member-quarantined",
     "member-withdrawn",
     "member-degraded",
     "prefix-contained",

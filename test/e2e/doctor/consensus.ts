@@ -243,7 +243,7 @@ export const consensusScenarios: readonly Scenario[] = [
   },
   {
     name: "an intact member returns to two emptied ones",
-    cures: ["member-diverged"],
+    cures: ["member-diverged", "member-quarantined"],
     isExtension: true,
     async run(it) {
       const [a, b, c] = await it.start(3);
@@ -253,10 +253,10 @@ export const consensusScenarios: readonly Scenario[] = [
       await it.ctl("put new history", b);
       a.relaunch();
       it.endpoints = [it.urlOf(b)];
-      await it.cure({ "member-diverged": /Delete nothing yet/ }, async (fix) => {
+      await it.cure({ "member-diverged": /Delete nothing yet/, "member-quarantined": /Keep its data/ }, async (fix) => {
         const report = JSON.stringify(await it.diagnosis(() => true));
         assert.match(report, /has not joined these members/);
-        assert.doesNotMatch(report, /never started|member remove/);
+        assert.doesNotMatch(report, /never started|member remove|did not respond/);
         for (const { member } of it.members.splice(1)) await member!.stop();
         await it.roll(fix.match(/--force[\w-]+/g)!);
         it.endpoints = undefined;

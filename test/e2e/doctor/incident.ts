@@ -134,10 +134,13 @@ export class Incident {
       const [name, ...args] = command
         .replace(/\b[A-Z]{2,}\b/g, (word) => values[word] ?? assert.fail(`placeholder in ${command}`))
         .split(" ");
-      const program = /^(du|top)$/.test(args[0]!) ? ownEtcdctl : this.programs[name as keyof Programs];
+      const program = /^(du|top|revert)$/.test(args[0]!) ? ownEtcdctl : this.programs[name as keyof Programs];
       const flags = name === "etcdutl" ? [] : this.#connectionFlags().slice(command.includes("--endpoints") ? 1 : 0);
       await until(async () => {
-        const { code, stderr } = await runProgram(program, [...flags, ...args], { env: { PATH: process.env["PATH"] } });
+        const { code, stderr } = await runProgram(program, [...flags, ...args], {
+          env: { PATH: process.env["PATH"] },
+          cwd: this.directory,
+        });
         // Members reject a membership change for some seconds after they connect.
         if (code !== 0) assert.match(stderr, /unhealthy cluster|in sync with leader/, `${command}: ${stderr}`);
         return code === 0 || delay(1000, false);

@@ -26,14 +26,51 @@ export const storageScenarios: readonly Scenario[] = [
     async run(it) {
       const [a] = await it.start(3, smallQuota);
       await fill(a, 3);
-      await it.cure({ "nospace-alarm": /^Run `etcdctl compact \d+.*defrag --cluster --command-timeout=1h/m }, (fix) =>
-        it.paste(fix),
+      await it.cure(
+        {
+          "nospace-alarm":
+            /^First save a snapshot.*`\. Run `etcdctl compact \d+.*defrag --cluster --command-timeout=1h/m,
+        },
+        (fix) => it.paste(fix),
       );
       await fill(a, 3, 3.3e6);
-      await it.cure({ "near-quota": /^Run `etcdctl compact/m }, (fix) => it.paste(fix));
+      await it.cure({ "near-quota": /^First save a snapshot.*`\. Run `etcdctl compact/m }, (fix) => it.paste(fix));
       await fill(a, 3, 3e6);
       await it.cure({ "missing-compaction": /old revisions occupy/ }, (fix) => it.paste(fix));
       await it.cure({ fragmented: /is free/ }, (fix) => it.paste(fix));
+    },
+  },
+  {
+    name: "a prefix is deleted by accident, and the advice is followed up to the compaction",
+    cures: ["recent-deletion"],
+    isQuick: true,
+    async run(it) {
+      const [a] = await it.start(1, [...smallQuota, "--unsafe-no-fsync"]);
+      const putAll = async (prefix: string, lease = "0"): Promise<void> => {
+        for (let i = 0; i < 200; i++) await a.call("KV/Put", { key: base64(prefix + i), value: base64("v"), lease });
+      };
+      await putAll("/config/");
+      await a.call("Lease/LeaseGrant", { ID: "7", TTL: "3600" });
+      await putAll("/registry/events/", "7");
+      await a.call("Lease/LeaseRevoke", { ID: "7" });
+      assert.equal((await it.diagnosis(() => true)).find(({ name }) => name === "deletions")!.status, "passed");
+
+      const { header } = await a.call("KV/DeleteRange", { key: base64("/config/"), range_end: base64("/config0") });
+      const before = Number((header as { revision: string }).revision) - 1;
+      await fill(a, 3);
+      const expected = {
+        "recent-deletion": /^\/config\/: 200 keys at revision \d+, and 0 now\nFirst save.*--list-deletions/,
+      };
+      await it.cure(expected, async (fix) => {
+        await it.paste(fix);
+        const findings = (await it.diagnosis(() => true)).flatMap((check) => check.findings);
+        const advice = findings.find(({ id }) => id === "nospace-alarm")!.fix;
+        assert.match(advice, /^First save a snapshot[^`]*`[^`]*`\. Do not compact yet/);
+        await it.paste(advice);
+        const file = join(it.directory, /snapshot save (\S+)/.exec(advice)![1]!);
+        await it.ctl(`revert /config/ --from ${file} --to-revision ${before} --apply`);
+      });
+      assert.equal(await it.ctl("get /config/ --prefix --print-value-only"), "v\n".repeat(200));
     },
   },
   {
@@ -42,7 +79,7 @@ export const storageScenarios: readonly Scenario[] = [
     async run(it) {
       const [a] = await it.start(3, smallQuota);
       await fill(a, Infinity);
-      await it.cure({ "nospace-alarm": /^Current keys fill/m }, async (fix) => {
+      await it.cure({ "nospace-alarm": /^First save a snapshot.*`\. Current keys fill/m }, async (fix) => {
         await it.roll(flagsIn(fix), it.members, false);
         await it.paste(fix);
       });

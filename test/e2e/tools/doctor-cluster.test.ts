@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { productVersion } from "../../../src/platform/base/index.js";
 import {
   base64,
   etcdRelease,
@@ -17,6 +18,7 @@ import {
   test,
   testWithBoth,
   type ClusterMember,
+  type JsonObject,
 } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { runProgram } from "../pair.js";
@@ -41,7 +43,10 @@ testWithBoth("a healthy cluster has no findings, until its members hang one by o
   await leader.callWithRetry("KV/Put", { key: base64("a") });
   await leader.callWithRetry("KV/Compact", { revision: "2" });
   await waitForRoundTrips(leader, 1);
-  const healthy = await doctorUntil(args, ({ code }) => code === 0);
+  const healthy = await doctorUntil(
+    args,
+    (report) => report.code === 0 && statusOf(report, "peer-latency") === "passed",
+  );
   assert.deepEqual(healthy.findings, []);
   const others = healthy.checks
     .filter(({ status }) => status !== "passed")
@@ -65,6 +70,27 @@ testWithBoth("a healthy cluster has no findings, until its members hang one by o
   const dead = await expectFinding(args, "cluster-unreachable", /connection refused/);
   assert.deepEqual([dead.code, dead.checks.filter(({ status }) => status === "passed")], [2, []]);
 });
+
+testWithBoth(
+  "a cluster is healthy as soon as it has restarted, and each member's program is shown",
+  async (t, { etcd }) => {
+    const cluster = await startCluster(t, [[etcd], ourCommand()]);
+    await Promise.all(cluster.members.map(({ member }) => member!.stop()));
+    await Promise.all(cluster.members.map((member) => member.relaunch().ready()));
+    const [first, second] = cluster.members as Three;
+    for (const member of cluster.members) await member.callWithRetry("KV/Range", { key: base64("a") });
+    // Two voters would be a warning.
+    const args = ["doctor", endpointsOf(first), ...lenientTiming, "--ignore=failure-tolerance"];
+    const { code, stdout } = await runOwnEtcdctl(args);
+    assert.equal(code, 0, stdout);
+    const ours = ["etcd-ts", productVersion().version];
+    const theirs = etcd === programPath("etcd") ? ours : ["etcd", (await first.status())["version"]];
+    assert.match(stdout, new RegExp(`^${first.name} +(leader|follower) +${theirs.join(" ")} +http`, "m"));
+    const { members } = JSON.parse((await runOwnEtcdctl([...args, "-w", "json"])).stdout) as { members: JsonObject[] };
+    const { server, release } = members.find(({ name }) => name === second.name)!;
+    assert.deepEqual([server, release], ours);
+  },
+);
 
 testWithBoth("frequent leader changes, an isolated member and its lag", async (t, { etcd }) => {
   const network = new FaultyNetwork();

@@ -21,6 +21,7 @@ import {
   until,
   type ClusterMember,
 } from "../../support/index.js";
+import { blocksOf } from "../cluster/operator.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { runProgram } from "../pair.js";
 import { doctorUntil, endpointsOf, expectFinding, lenientTiming, startCluster, statusOf } from "./doctor-harness.js";
@@ -90,6 +91,28 @@ test("a few large revisions that fill the database", async (t) => {
   for (let i = 0; i < 45; i++) await putLarge(member, "/hot/key");
   await expectFinding([endpointsOf(member)], "missing-compaction", /old revisions occupy about 4\.4 MB/);
   await expectFinding([endpointsOf(member)], "large-prefixes", /^\/hot\/: 100 kB in 1 key, and about 4\.4 MB/);
+});
+
+test("doctor prints the findings that docs/doctor.md shows", async (t) => {
+  const member = await startMember(t, ourCommand(), "--quota-backend-bytes=8000000", "--unsafe-no-fsync");
+  const masked = (text: string): string => text.replace(/\d[\d.]*( [kM]B)?/g, "N");
+  const assertShown = async (heading: string): Promise<void> => {
+    const [block = ""] = await blocksOf("doctor.md", "console", heading);
+    const finding = masked(/^[A-Z]+: .*\n(  .*\n)+/m.exec(block)![0]);
+    let output = "";
+    const isShown = async (): Promise<boolean> => {
+      const { stdout } = await runProgram(programPath("etcdctl"), ["doctor", endpointsOf(member)], {
+        env: { PATH: process.env["PATH"] },
+      });
+      return (output = masked(stdout)).includes(finding);
+    };
+    await until(isShown, () => output);
+  };
+  for (let i = 0; i < 400; i++) await member.call("KV/Put", { key: base64(`/config/${i}`) });
+  for (let i = 0; i < 45; i++) await putLarge(member, "/shop/carts/1");
+  await assertShown("Check a cluster");
+  await member.call("KV/DeleteRange", { key: base64("/config/"), range_end: base64("/config0") });
+  await assertShown("After an accidental delete");
 });
 
 test("a current backup, and a conflicting one", async (t) => {

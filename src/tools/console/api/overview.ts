@@ -2,6 +2,7 @@
 import {
   backupMsOf,
   certificatesOf,
+  isQuarantined,
   isSeenByPeers,
   quotaOf,
   withdrawalOf,
@@ -37,7 +38,7 @@ export function overviewOf(
       .sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity)),
     passed: checks.filter(({ status }) => status === "passed").map(({ name }) => name),
     skipped: checks
-      .filter(({ status }) => status === "skipped")
+      .filter(({ status }) => status === "skipped" || status === "pending")
       .map(({ name, reasons }) => ({ name, reason: reasons[0]! })),
     samples,
     budgets: { latencyMs: heartbeatMs, fsyncMs: fsyncBudgetMs },
@@ -68,6 +69,7 @@ function rowOf(state: ClusterState, member: ClusterState["members"][number]): Me
     endpoint,
     isLearner,
     error,
+    isQuarantined: isQuarantined(state, member),
     isSeenByPeers: isSeenByPeers(state, member),
     withdrawal: withdrawalOf(member) ?? null,
     status: status ?? null,

@@ -24,6 +24,7 @@ export const findingIds = [
   "member-isolated",
   "member-lagging",
   "member-not-examined",
+  "member-quarantined",
   "member-unreachable",
   "member-withdrawn",
   "member-degraded",
@@ -37,6 +38,7 @@ export const findingIds = [
   "peer-url-unreachable",
   "prefix-contained",
   "quorum-needs-full-member",
+  "recent-deletion",
   "revision-mismatch",
   "slow-disk",
   "slow-network",
@@ -53,7 +55,10 @@ export interface Finding {
   readonly severity: Severity;
   readonly summary: string;
   readonly evidence: readonly string[];
-  /** The steps that resolve it, the least destructive first. Commands and complete flags are between backquotes. */
+  /**
+   * The steps that resolve it, the least destructive first. Commands and complete flags are between backquotes. A step
+   * that discards data must match the table in safeguards.ts, which adds the snapshot and says what is lost.
+   */
   readonly fix: string;
 }
 
@@ -65,10 +70,15 @@ export interface Settings {
 
 export type Check = (state: ClusterState, notes: Notes, settings: Settings) => void;
 
+/** Time after its start, which includes loading a large database, by which a member has measured everything once. */
+const warmUpMs = 600_000;
+
 export class Notes {
   readonly findings: Finding[] = [];
   /** What the check could not examine, and why. */
   readonly gaps: string[] = [];
+  /** The measurements that a healthy member has yet to take, such as just after a restart or an election. */
+  readonly pending: string[] = [];
   /** Why there is nothing to check in this cluster, or null. */
   inapplicable: string | null = null;
 
@@ -83,6 +93,13 @@ export class Notes {
 
   skip(reason: string): void {
     if (!this.gaps.includes(reason)) this.gaps.push(reason);
+  }
+
+  /** Notes that a member lacks a measurement, which is a gap only if the member has had the time to take it. */
+  unmeasured(state: ClusterState, member: MemberState, what: string): void {
+    const reason = `${member.name}: it has not measured ${what}`;
+    if ((uptimeMsOf(state, member) ?? Infinity) < warmUpMs) this.pending.push(`${reason} yet`);
+    else this.skip(reason);
   }
 
   /** Returns the members for which `select` has a value, and notes a gap for every other one. */
@@ -105,6 +122,11 @@ export class Notes {
 export function metricOf({ metrics }: MemberState, name: string): Observed<number> {
   const value = metrics.value?.get(name);
   return value === undefined ? { error: metrics.error ?? `it does not report ${name}` } : { value };
+}
+
+export function uptimeMsOf({ nowMs }: ClusterState, member: MemberState): number | undefined {
+  const seconds = metricOf(member, "process_start_time_seconds").value;
+  return seconds === undefined ? undefined : Math.max(0, nowMs - 1000 * seconds);
 }
 
 export const electionMsMax = 50_000;

@@ -2,13 +2,27 @@
 import {
   isDiskLow,
   isLeader,
+  isQuarantined,
   isSeenByPeers,
   isUp,
+  serverOf,
+  serverText,
   withdrawalOf,
+  witnessesOf,
   type ClusterState,
   type MemberState,
 } from "../state.js";
-import { ageText, counted, electionMsMax, metricOf, namesOf, rollingRestart, type Check, type Notes } from "./check.js";
+import {
+  ageText,
+  counted,
+  electionMsMax,
+  metricOf,
+  namesOf,
+  rollingRestart,
+  uptimeMsOf,
+  type Check,
+  type Notes,
+} from "./check.js";
 
 const lagEntriesMax = 1000;
 const leaderChangesPerHourMax = 3;
@@ -17,7 +31,9 @@ const hourMs = 3_600_000;
 const quorumSizeOf = (members: readonly MemberState[]): number =>
   Math.floor(members.filter(({ isLearner }) => !isLearner).length / 2) + 1;
 
-const isQuarantined = (member: MemberState): boolean => metricOf(member, "etcd_divergence_quarantined").value === 1;
+/** Returns whether a member gave no response, and its peers do not explain that with a divergence. */
+const isSilent = (state: ClusterState, member: MemberState): boolean =>
+  !isUp(member) && divergenceOf(state, member).length === 0;
 
 const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
   status.value === undefined ? metrics.value?.get("etcd_server_has_leader") === 0 : status.value.leader === 0n;
@@ -25,11 +41,13 @@ const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
 const silenceOf = ({ name, endpoint, status }: MemberState): string =>
   `${name}${endpoint === "" || endpoint === name ? "" : ` (${endpoint})`}: ${status.error}`;
 
-/** Returns the voters that are down or have no leader, if the quorum needs all of the others. */
+/** Returns the voters that are down, quarantined or without a leader, if the quorum needs all of the others. */
 export function missingSpareVoters(state: ClusterState): MemberState[] {
   if (state.memberListError !== null) return [];
   const voters = state.members.filter(({ isLearner }) => !isLearner);
-  const missing = voters.filter((member) => (isUp(member) ? hasNoLeader(member) : !isSeenByPeers(state, member)));
+  const missing = voters.filter(
+    (member) => isQuarantined(state, member) || (isUp(member) ? hasNoLeader(member) : !isSeenByPeers(state, member)),
+  );
   return voters.length - missing.length === quorumSizeOf(voters) ? missing : [];
 }
 
@@ -62,8 +80,8 @@ function checkEndpoints({ endpoints, members }: ClusterState, notes: Notes): voi
 const noQuorumFix =
   "Restart or reconnect the missing members. If a majority is lost permanently, copy the remaining data directories " +
   "and continue from an intact member with `--force-new-cluster` and, on etcd-ts, --force-new-cluster-keep-wal. " +
-  "Read docs/recovery.md first, because the first flag alone can " +
-  "discard the last writes. Restore a backup only if no member's data survives, or if the backup is newer.";
+  "Read docs/recovery.md first, because the first flag alone can also discard the last writes that it has. " +
+  "Restore a backup only if no member's data survives, or if the backup is newer.";
 
 /** Returns the remedy if the running voters are a quorum only together with one whose disk is full. */
 function fullDiskFix(state: ClusterState): string | null {
@@ -80,7 +98,7 @@ export const quorum: Check = (state, notes) => {
   const up = members.filter(isUp);
   const silent = members.filter((member) => !isUp(member)).map(silenceOf);
   const leaderless = up
-    .filter((member) => hasNoLeader(member) && !isQuarantined(member))
+    .filter((member) => hasNoLeader(member) && !isQuarantined(state, member))
     .map(({ name }) => `${name} has no leader`);
   checkEndpoints(state, notes);
   const diskFix = fullDiskFix(state);
@@ -115,7 +133,7 @@ export const quorum: Check = (state, notes) => {
         ? "The members that respond have no quorum"
         : "The cluster has no quorum and cannot serve requests",
       evidence: [...(hasQuorum.value === false ? ["a linearizable read timed out"] : []), ...leaderless, ...silent],
-      fix: hasDivergence(members) ? divergenceFix : (fullDiskFix(state) ?? caution + noQuorumFix),
+      fix: hasDivergence(state) ? divergenceFix : (fullDiskFix(state) ?? caution + noQuorumFix),
     });
   } else {
     if (hasQuorum.error !== undefined)
@@ -178,10 +196,11 @@ function checkWithdrawal(member: MemberState, notes: Notes): void {
   });
 }
 
-function unreachableFix({ members }: ClusterState, silent: readonly MemberState[], isQuorumLost: boolean): string {
+function unreachableFix(state: ClusterState, silent: readonly MemberState[], isQuorumLost: boolean): string {
+  const { members } = state;
   const lead =
     "If it is running, check its peer URL and network, and add an address that works from here to --endpoints. Otherwise";
-  if (hasDivergence(members))
+  if (hasDivergence(state))
     return `${lead} read its log output before you replace it, because it may hold the only good data.`;
   if (isQuorumLost) return `${lead} restart it. Members cannot be replaced until there is a quorum.`;
   // Only the leader's connections show that a member takes no part in Raft.
@@ -196,7 +215,8 @@ export const failureTolerance: Check = (state, notes) => {
   for (const member of members) checkWithdrawal(member, notes);
   if (memberListError !== null) return notes.skip(`cannot list the members: ${memberListError}`);
   const voters = members.filter(({ isLearner }) => !isLearner);
-  const distant = members.filter((member) => !isUp(member) && isSeenByPeers(state, member));
+  const quarantined = members.filter((member) => isQuarantined(state, member));
+  const distant = members.filter((member) => isSilent(state, member) && isSeenByPeers(state, member));
   notes.reportIfAny({
     id: "member-not-examined",
     severity: "info",
@@ -204,14 +224,26 @@ export const failureTolerance: Check = (state, notes) => {
     evidence: distant.map(silenceOf),
     fix: "Add an address of each that works from here to --endpoints, such as another forwarded port. If clients cannot reach it either, check its --advertise-client-urls. If it was reachable a moment ago, run doctor again: peers take some seconds to notice a member that hangs.",
   });
-  const healthy = voters.filter((member) => distant.includes(member) || (isUp(member) && !hasNoLeader(member)));
+  const healthy = voters.filter(
+    (member) => distant.includes(member) || (isUp(member) && !hasNoLeader(member) && !quarantined.includes(member)),
+  );
   const needed = quorumSizeOf(members);
   const tally = `${healthy.length} of ${counted(voters.length, "voter")} seen healthy; a quorum is ${needed}`;
-  const silent = members.filter((member) => !isUp(member) && !distant.includes(member));
+  const silent = members.filter((member) => isSilent(state, member) && !distant.includes(member));
   for (const member of members) if (isUp(member) && member.status.error !== undefined) notes.skip(silenceOf(member));
   const isQuorumLost = !(hasQuorum.value ?? healthy.length >= needed);
   const isAtLimit = healthy.length <= needed;
   const consequence = !isQuorumLost && healthy.length === needed ? ", which leaves no voter to spare" : "";
+  if (quarantined.length > 0) {
+    const includesVoter = quarantined.some(({ isLearner }) => !isLearner);
+    notes.report({
+      id: "member-quarantined",
+      severity: isAtLimit && includesVoter ? "critical" : "warning",
+      summary: `${counted(quarantined.length, "member")} ${quarantined.length === 1 ? "is" : "are"} quarantined${includesVoter ? consequence : ""}`,
+      evidence: [...quarantined.map(({ name }) => `${name} takes no part in Raft`), tally],
+      fix: "Keep its data directory, and do not stop another voter. A restart does not end a quarantine; follow docs/divergence.md.",
+    });
+  }
   if (silent.length > 0) {
     const includesVoter = silent.some(({ isLearner }) => !isLearner);
     // Without metrics, a quorum is the only evidence about the members that do not respond.
@@ -224,7 +256,7 @@ export const failureTolerance: Check = (state, notes) => {
       fix: unreachableFix(state, silent, isQuorumLost),
     });
   }
-  const leaderless = voters.filter((member) => hasNoLeader(member) && !isQuarantined(member));
+  const leaderless = voters.filter((member) => hasNoLeader(member) && !isQuarantined(state, member));
   if (leaderless.length > 0) {
     notes.report({
       id: "voter-without-leader",
@@ -257,7 +289,7 @@ export const failureTolerance: Check = (state, notes) => {
 export const lag: Check = (state, notes) => {
   const behind = notes
     .observed(state, (member) => member.lag)
-    .filter(([member, entries]) => entries > lagEntriesMax && !isQuarantined(member));
+    .filter(([member, entries]) => entries > lagEntriesMax && !isQuarantined(state, member));
   notes.reportIfAny({
     id: "member-lagging",
     severity: "warning",
@@ -271,25 +303,27 @@ const divergenceFix =
   "Delete nothing yet: the member that differs may hold the only good data. Start any member that is down, copy each " +
   "data directory, and decide which side to keep, as docs/divergence.md describes. To keep the majority, replace the " +
   "member that differs. To keep that member, stop all members and start it once with --force-new-cluster and, " +
-  "on etcd-ts, --force-new-cluster-keep-wal. Without that flag, it may discard acknowledged writes.";
+  "on etcd-ts, --force-new-cluster-keep-wal. Without the second flag, it may also discard acknowledged writes that it has.";
 
-/** Describes what a member's own comparison with its peers has found. */
-function divergenceOf(member: MemberState): string[] {
+/** Describes what a member's own comparison with its peers has found or, if it cannot be asked, what theirs has. */
+function divergenceOf(state: ClusterState, member: MemberState): string[] {
   const revision = member.status.value?.header?.revision;
   const name = revision === undefined ? member.name : `${member.name} (revision ${revision})`;
-  if (isQuarantined(member)) return [`${name} is quarantined, because a quorum differs from it`];
+  if (isQuarantined(state, member)) return [`${name} is quarantined, because a quorum differs from it`];
+  const witnesses = member.metrics.value === undefined ? witnessesOf(state, member, "differs") : [];
+  if (witnesses.length > 0) return [`${name} differs from ${namesOf(witnesses)}`];
   if (metricOf(member, "etcd_divergence_detected").value === 1)
     return [`${name} rejects requests, because a peer differs and no quorum confirms its data`];
   const peers = metricOf(member, "etcd_divergence_peers").value ?? 0;
   return peers > 0 ? [`${name} is serving, and reports ${counted(peers, "diverged peer")}`] : [];
 }
 
-const hasDivergence = (members: readonly MemberState[]): boolean =>
-  members.some((member) => divergenceOf(member).length > 0);
+const hasDivergence = (state: ClusterState): boolean =>
+  state.members.some((member) => divergenceOf(state, member).length > 0);
 
 export const consistency: Check = (state, notes) => {
   const fix = divergenceFix;
-  const diverged = state.members.flatMap(divergenceOf);
+  const diverged = state.members.flatMap((member) => divergenceOf(state, member));
   notes.reportIfAny({
     id: "member-diverged",
     severity: "critical",
@@ -346,10 +380,7 @@ export const leaderChanges: Check = (state, notes, { electionMs }) => {
   const evidence = notes
     .observed(state, (member) => metricOf(member, "etcd_server_leader_changes_seen_total"))
     .flatMap(([member, seen]) => {
-      const uptimeMs = Math.max(
-        0,
-        state.nowMs - 1000 * (metricOf(member, "process_start_time_seconds").value ?? Infinity),
-      );
+      const uptimeMs = uptimeMsOf(state, member) ?? 0;
       // The first leader that a member sees is not a change.
       const changes = seen - 1;
       const isFrequent = changes / Math.max(1, uptimeMs / hourMs) > leaderChangesPerHourMax;
@@ -366,14 +397,20 @@ export const leaderChanges: Check = (state, notes, { electionMs }) => {
 };
 
 export const versions: Check = (state, notes) => {
-  const found = notes.observed(state, (member) => member.status).map(([{ name }, { version }]) => ({ name, version }));
-  if (new Set(found.map(({ version }) => version)).size < 2) return;
-  const minors = new Set(found.map(({ version }) => version.split(".", 2).join(".")));
+  const found = notes
+    .observed(state, (member) => member.status)
+    .map(([member, { version }]) => ({ member, version, server: serverOf(member) }));
+  const ours = found.filter(({ server }) => server?.name === "etcd-ts");
+  const differ = (values: readonly unknown[]): boolean => new Set(values).size > 1;
+  if (!differ(found.map(({ version }) => version)) && !differ(ours.map(({ server }) => server!.release))) return;
   notes.report({
     id: "version-skew",
-    severity: minors.size > 1 ? "warning" : "info",
+    severity: differ(found.map(({ version }) => version.split(".", 2).join("."))) ? "warning" : "info",
     summary: "The members run different versions",
-    evidence: found.map(({ name, version }) => `${name} runs ${version}`),
-    fix: "Finish the rolling upgrade, and confirm it with `etcdctl endpoint status --cluster`.",
+    evidence: found.map((each) => {
+      const { member, version } = each;
+      return `${member.name} runs ${ours.includes(each) ? `${serverText(member)}, which reports ` : ""}${version}`;
+    }),
+    fix: "Finish the rolling upgrade, and confirm it with `etcdctl endpoint status --cluster` or, for the release of etcd-ts, with doctor.",
   });
 };

@@ -59,7 +59,7 @@ export const diskLatency: Check = (state, notes, settings) => {
   const slow = notes
     .observed(state, (member) => member.metrics)
     .flatMap(([member, metrics]) => {
-      if (!metrics.get(`${name}_count`)) notes.skip(`${member.name}: it has not measured an fsync`);
+      if (!metrics.get(`${name}_count`)) notes.unmeasured(state, member, "an fsync");
       return slownessOf(metrics, { name, noun: `WAL fsyncs of ${member.name}`, shareMin: 0.01, countMin: 5 }, settings);
     });
   const fix = `Move --wal-dir or --data-dir to a faster or dedicated disk. Otherwise, ${timingFix(slow, settings)}`;
@@ -75,7 +75,7 @@ export const peerLatency: Check = (state, notes, settings) => {
   const slow = notes
     .observed(state, (member) => member.metrics)
     .flatMap(([member, metrics]) => {
-      if (!metrics.get(`${name}_count`)) notes.skip(`${member.name}: it has not measured a round trip yet`);
+      if (!metrics.get(`${name}_count`)) notes.unmeasured(state, member, "a round trip");
       return state.members.flatMap((peer) => {
         const labels = { To: peer.id?.toString(16) ?? "" };
         const noun = `round trips from ${member.name} to ${peer.name}`;

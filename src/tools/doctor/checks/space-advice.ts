@@ -1,5 +1,14 @@
 /** Chooses the least destructive way to make room in the database: defragment, compact, raise the quota, or delete. */
-import { isUp, quotaOf, type ClusterState, type MemberState } from "../state.js";
+import { textOf } from "../../cli/index.js";
+import {
+  compactRevisionOf,
+  isQuarantined,
+  isUp,
+  quotaOf,
+  type ClusterState,
+  type Deletion,
+  type MemberState,
+} from "../state.js";
 import { metricOf, namesOf, rollingRestart } from "./check.js";
 
 export const nearQuotaShare = 0.8;
@@ -26,18 +35,19 @@ export function compactCommand({ members }: ClusterState): string | null {
   const revision = highest(
     (member) => member.status.value?.header?.revision ?? metricOf(member, "etcd_debugging_mvcc_current_revision").value,
   );
-  const compacted = highest((member) => metricOf(member, "etcd_debugging_mvcc_compact_revision").value);
+  const compacted = highest(compactRevisionOf);
   return revision > compacted ? `\`etcdctl compact ${revision} --physical ${longTimeout}\`` : null;
 }
 
-export function defragmentSteps({ members }: ClusterState): string {
+export function defragmentSteps(state: ClusterState): string {
+  const members = state.members.filter((member) => !isQuarantined(state, member));
   const voters = members.filter((member) => isUp(member) && !member.isLearner);
   const learners = members.filter(({ isLearner, endpoint }) => isLearner && endpoint !== "");
   const absent = members.filter((member) => !isUp(member) && !member.isLearner);
   const isAdvertised = ({ ports, endpoint }: MemberState): boolean =>
     ports.every(({ kind, url }) => kind === "peer" || url === endpoint);
   const target =
-    voters.length === members.length && voters.every(isAdvertised)
+    voters.length === state.members.length && voters.every(isAdvertised)
       ? "--cluster"
       : `--endpoints=${voters.map(({ endpoint }) => endpoint).join()}`;
   return [
@@ -68,13 +78,19 @@ export function shrinkSteps(state: ClusterState, full: readonly MemberState[], l
   if (!fits((member) => Math.min(liveBytes ?? 0, liveShare * inUseBytesOf(member))))
     return `Current keys fill the database. If disk and memory allow, ${raiseQuotaStep(state)}.${last} Otherwise find unneeded keys with \`etcdctl du\`, delete them, and run doctor again.`;
   const compact = compactCommand(state);
-  const first = compact === null ? "" : `Run ${compact}, which discards old revisions and keeps all current keys. `;
+  const first = compact === null ? "" : `Run ${compact}. `;
   return `${first}${defragmentSteps(state)}${last} If that frees too little, ${raiseQuotaStep(state)}.`;
 }
 
-/** A client chose the prefix, so it is part of the command only if a shell would not interpret it. */
-export const duCommand = (prefix: string): string =>
-  `\`etcdctl du${/^[\w/][\w/.:-]*$/.test(prefix) ? ` ${prefix}` : ""}\``;
+/** A client chooses a prefix, so one is part of a command only if a shell would not interpret it. */
+const isShellSafe = (prefix: string): boolean => /^[\w/][\w/.:-]*$/.test(prefix);
+
+export const duCommand = (prefix: string): string => `\`etcdctl du${isShellSafe(prefix) ? ` ${prefix}` : ""}\``;
+
+export function listDeletionsCommand({ losses }: Deletion): string {
+  const prefix = losses.length === 1 ? textOf(losses[0]!.prefix) : "";
+  return `\`etcdctl revert ${isShellSafe(prefix) ? prefix : "'' --allow-empty-prefix"} --list-deletions\``;
+}
 
 /** Returns the steps that end a restriction of --contain-growth. It depends on the space in use, not on the file's size. */
 export function releaseSteps(state: ClusterState, prefix: string): string {
@@ -84,9 +100,7 @@ export function releaseSteps(state: ClusterState, prefix: string): string {
     isHistoryKnown && summary.total.oldBytes < historyShareMin * summary.total.bytes ? null : compactCommand(state);
   return [
     "Stop or fix the client that writes there; `etcdctl top --cluster` shows the heaviest writers.",
-    compact === null
-      ? "If disk and memory allow,"
-      : `Run ${compact}, which discards old revisions and keeps all current keys. If that frees too little,`,
+    compact === null ? "If disk and memory allow," : `Run ${compact}. If that frees too little,`,
     `${raiseQuotaStep(state)}. Otherwise find unneeded keys with ${duCommand(prefix)}, delete them, and run doctor again.`,
     "The restriction ends by itself when the database is below its quota.",
   ].join(" ");

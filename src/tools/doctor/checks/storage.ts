@@ -20,6 +20,7 @@ import {
   defragmentSteps,
   duCommand,
   inUseBytesOf,
+  listDeletionsCommand,
   liveBytesOf,
   nearQuotaShare,
   raiseQuotaStep,
@@ -163,7 +164,7 @@ export const compaction: Check = (state, notes) => {
         `old revisions occupy about ${bytesText(hasHistory ? total.oldBytes : inUseBytes - liveBytes)}, and current keys ${bytesText(total.bytes)}`,
       );
   } else if (state.usage?.value !== undefined) notes.skip("cannot measure all current keys");
-  const fix = `Run ${command}, which discards all older revisions. Unless a client such as Kubernetes compacts, ${rollingRestart("--auto-compaction-retention=1h")}.`;
+  const fix = `Run ${command}. Unless a client such as Kubernetes compacts, ${rollingRestart("--auto-compaction-retention=1h")}.`;
   notes.reportIfAny({
     id: "missing-compaction",
     severity: "warning",
@@ -171,6 +172,22 @@ export const compaction: Check = (state, notes) => {
     evidence,
     fix,
   });
+};
+
+export const deletions: Check = ({ deletion: { value: deletion, error } }, notes) => {
+  if (error !== undefined) return notes.skip(`cannot count the keys: ${error}`);
+  if (deletion === "denied") notes.inapplicable = "this user may not read all keys";
+  else if (deletion !== null)
+    notes.report({
+      id: "recent-deletion",
+      severity: "info",
+      summary: "Many keys were deleted recently, which can be undone until the next compaction",
+      evidence: deletion.losses.map(
+        ({ prefix, before, after }) =>
+          `${printable(textOf(prefix)) || "all prefixes"}: ${before} keys at revision ${deletion.revision}, and ${after} now`,
+      ),
+      fix: `Find the deletion with ${listDeletionsCommand(deletion)}. If it was an accident, undo it as docs/revert.md describes, from the snapshot if a compaction comes first. Otherwise there is nothing to do.`,
+    });
 };
 
 function describePrefix({ name, keys, bytes, oldBytes, isEstimate }: UsageSummary["children"][number]): string {
@@ -225,7 +242,8 @@ export const backups: Check = (state, notes) => {
   const evidence = flagged("etcd_backup_late");
   if (!configured.some(([member]) => member === leader))
     evidence.push(`the leader, ${leader.name}, has no --backup-to`);
-  if (backupMs === null) notes.skip("the leader has not reported a restorable point yet");
+  // A new leader must first find the backup. If it takes too long, it sets etcd_backup_late.
+  if (backupMs === null) notes.pending.push("the leader has not reported a restorable point yet");
   else if (state.nowMs - backupMs > backupAgeMsMax)
     evidence.push(`the newest restorable point is ${ageText(state.nowMs - backupMs)} old`);
   const fix = `Set --backup-to on every member, and correct the error that ${leader.name} logs with "failed to back up".`;

@@ -146,13 +146,17 @@ function Members({ members }: { members: readonly MemberRow[] }) {
   return (
     <Card title="Members">
       <Table label="Members" columns={["Name", "Role", "Endpoint", "Version", "#Lag", "#In use", "#Database", "Quota"]}>
-        {members.map(({ id, name, endpoint, isLearner, status, error, withdrawal, isSeenByPeers }) => (
+        {members.map(({ id, name, endpoint, isLearner, status, error, withdrawal, isQuarantined, isSeenByPeers }) => (
           <tr key={name}>
             <th scope="row" title={id ?? ""}>
               {name}
             </th>
             <td>
-              {status === null ? (
+              {isQuarantined ? (
+                <Badge tone="bad" hasDot>
+                  Quarantined
+                </Badge>
+              ) : status === null ? (
                 <Badge tone={isSeenByPeers ? "plain" : "bad"} hasDot>
                   {isSeenByPeers ? "Seen by peers" : "No status"}
                 </Badge>
