@@ -243,6 +243,7 @@ export const definitions = {
   },
   etcd_divergence_peer_info: {
     kind: "gauge",
+    isExtension: true,
     help: "1 for each peer that differs from this member. Its state is quarantined if it last said so, otherwise differs.",
     labels: ["To", "state"],
   },
@@ -622,6 +623,7 @@ export const definitions = {
   },
   etcd_ts_build_info: {
     kind: "gauge",
+    isExtension: true,
     help: "Always 1. The labels are the release of etcd-ts that this member runs, and the Git commit of its build.",
     labels: ["revision", "version"],
   },
