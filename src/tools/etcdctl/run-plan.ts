@@ -24,7 +24,7 @@ const stopSignals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const skipTexts: Readonly<Record<SkipReason, string>> = {
   conflict: "conflict: another client has changed it in the meantime",
   leased: "it has or had a lease, as locks do; --include-leased reverts such keys too",
-  "lease-ended": "its lease has ended",
+  "lease-ended": "its lease has ended; if it once had none, use --to-revision with a revision from that time",
   "too-large": "it exceeds --max-request-bytes, or a proxy's size limit",
 };
 

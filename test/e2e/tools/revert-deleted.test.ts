@@ -41,8 +41,16 @@ test("keys that exist again, or were deleted twice, are reported", async (t) => 
   await ctl("put p/a 1", "put p/b 1", "del p/ --prefix", "put p/a default", "put p/b default", "del p/b");
   await fails("revert p/ --deleted-since=4 --only-missing", 0, /"p\/b" was deleted more than once.*-until=4\./);
   assert.match(await fails("revert p/ --deleted-since=4 --diff", 7, /"p\/a": it exists again/), /\n\+default\n/);
+  await fails("revert p/b --deleted-since=4 --deleted-until=4", 0, /"p\/b" was created and deleted again.* revision 7/);
   await fails("revert p/ --deleted-since=4 --deleted-until=4 --apply", 7, /"p\/a": it exists again/);
   assert.equal(await contents(), "p/a=default p/b=1");
+});
+
+test("a key that is given as the prefix does not take longer keys along unnoticed", async (t) => {
+  const { ctl, fails } = await start(t);
+  await ctl("put db good", "put db_password old", "put db bad", "put db_password rotated");
+  await fails("revert db --to-revision=3", 0, /also reverts 1 key with a longer name/);
+  assert.match(await fails("revert db --to-revision=3 --match=^db$", 0, /^$/), / 1 to change/);
 });
 
 test("a snapshot supplies the deletions that it holds, and never passes for complete", async (t) => {

@@ -111,7 +111,7 @@ test("revert reports ended leases, and rejects bad arguments and missing permiss
   await fails(
     "revert p/ --to-revision=3 --apply --user=u:u",
     7,
-    /Skipping "p\/leased": its lease has ended\nTo undo.*--to-revision=5/,
+    /Skipping "p\/leased": its lease has ended; .*\nTo undo.*--to-revision=5/,
   );
   assert.equal(await ctl("get p/ --prefix --user=u:u"), "p/plain\n1\n");
 });

@@ -232,9 +232,9 @@ export const backups: Check = (state, notes) => {
   notes.reportIfAny({
     id: "backup-conflict",
     severity: "critical",
-    summary: "The backup location holds the history of another cluster",
+    summary: "The backup location holds another cluster, or data that this cluster has lost",
     evidence: flagged("etcd_backup_conflict"),
-    fix: "Restart the members one at a time with --backup-to at an empty location. Keep the existing backup, which may be the only copy of that history.",
+    fix: "Check whether the cluster still has its keys. If it has lost them, stop it and restore a backup from that location. Only if its data is what you want, restart the members one at a time with --backup-to at an empty location. Keep the existing backup, which may be the only copy of its data.",
   });
   const backupMs = backupMsOf(state);
   const leader = state.members.find((member) => isLeader(member) && member.metrics.value !== undefined);

@@ -21,6 +21,8 @@ class Trail {
   #deleted: { readonly value: KeyValue; readonly revision: number } | undefined;
   /** The revision of an earlier deletion that took away another value, or 0. */
   #earlierRevision = 0;
+  /** The revision of a deletion after --deleted-until, or 0. */
+  #laterRevision = 0;
 
   constructor(key: Uint8Array, window: Pick<Replayed, "since" | "until">) {
     this.key = key;
@@ -29,7 +31,10 @@ class Trail {
 
   add(event: KeyEvent): void {
     const { modRevision: revision } = event;
-    if (revision > this.#window.until) return;
+    if (revision > this.#window.until) {
+      if (event.isDelete === true) this.#laterRevision = revision;
+      return;
+    }
     if (event.isDelete === true) {
       if (revision >= this.#window.since) this.#delete(revision);
       [this.#value, this.#terminatingSince] = [undefined, 0];
@@ -46,6 +51,11 @@ class Trail {
       printError(
         `Warning: ${quoteBytes(this.key)} was deleted more than once. Its last value is used; for the one before, add ` +
           `--deleted-until=${this.#earlierRevision}.\n`,
+      );
+    if (this.#deleted !== undefined && this.#laterRevision > 0 && this.#terminatingSince === 0)
+      printError(
+        `Warning: ${quoteBytes(this.key)} was created and deleted again after --deleted-until, at revision ` +
+          `${this.#laterRevision}. If it should stay deleted, leave it out with --match.\n`,
       );
     return this.#deleted?.value;
   }

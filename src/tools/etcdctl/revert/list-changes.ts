@@ -47,7 +47,7 @@ export async function listChanges(run: Run): Promise<void> {
   printError(
     count === 0
       ? "No changes were found.\n"
-      : "To undo an update, give its key as the prefix, and the revision before it as --to-revision.\n",
+      : "To undo an update, give the revision before it as --to-revision, and select only its key with --match '^KEY$'.\n",
   );
   reportCoverage(run, coverage);
 }

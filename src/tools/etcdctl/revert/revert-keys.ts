@@ -104,7 +104,12 @@ export async function revertKeys(run: Run): Promise<void> {
   const { flags } = invocation;
   const [{ reader }, includesLeased] = [cluster, flags["include-leased"]];
   const report = flags.namespace === "" ? null : new NamespaceReport(selection, flags.apply ? null : session.display);
-  const plan = newPlan(invocation, session, { reader, includesLeased, onPlanned: (change) => report?.add(change) });
+  let changesPrefixKey = false;
+  const onPlanned = (change: Change): void => {
+    report?.add(change);
+    changesPrefixKey ||= Buffer.compare((change.before ?? change.after)!.key, selection.range.key) === 0;
+  };
+  const plan = newPlan(invocation, session, { reader, includesLeased, onPlanned });
   // Reading a backup can take minutes, so this should fail first.
   if (report !== null) await currentNamespace(run);
 
@@ -123,6 +128,11 @@ export async function revertKeys(run: Run): Promise<void> {
 
   if (matchesNothing) throw new CommandError(ExitCode.Error, nothingText(run));
   report?.end(await currentNamespace(run));
+  if (changesPrefixKey && plan.writeCount > 1)
+    printError(
+      `Warning: the argument is a prefix, so this also reverts ${keysText(plan.writeCount - 1)} with a longer name. ` +
+        "To select one key, add --match '^KEY$'.\n",
+    );
   confirm(invocation, plan, hazards);
   if (namespace.shortfall !== undefined) printError(`Warning: ${namespace.shortfall}.\n`);
   await finish(run, plan, current.revision);

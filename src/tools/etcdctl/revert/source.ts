@@ -113,6 +113,8 @@ export class Source {
           `${firstRevision}; use an older one`,
       );
     const read = { since, until, lastRevision };
+    if (isForeign)
+      printError("Warning: only the source's deletions are undone, and none that this cluster has made.\n");
     if (until <= lastRevision) return read;
     const { oldest, newest } = await this.#cluster.bounds();
     const isClusterAhead = !isForeign && newest > lastRevision;
