@@ -92,6 +92,7 @@ const hostMutations: readonly Mutation[] = [
   {
     name: "a stale key index checkpoint is used",
     rule: "a checkpoint restores the same state as the records",
+    test: { file: "src/apply/maintenance/checkpointer", name: "once a compaction has removed" },
     edits: [
       edit(
         "storage/mvcc/restore",

@@ -229,6 +229,23 @@ test("any checkpoint paired with a database from any other time yields the state
   assert.ok(used >= 2, `only ${used} checkpoints were usable`);
 });
 
+test("a checkpoint is not used once a compaction has removed its records", async (t) => {
+  const dir = temporaryDirOf(t);
+  const member = await Member.start(join(dir, "member"), new SeededPrng(seed));
+  member.putKeys(10);
+  member.putKeys(10);
+  await member.checkpointer.end();
+  await member.copyTo(join(dir, "before"));
+  await member.compact(Infinity, 0);
+  await member.copyTo(join(dir, "after"));
+  await member.backend.close();
+  for (const name of ["before", "after"]) {
+    const backend = openBackend(join(dir, name));
+    assert.equal((await open(backend, join(dir, name))).checkpointRevision > 0, name === "before");
+    await backend.close();
+  }
+});
+
 test("keys deleted by an in-progress revoke stay attached when the database predates the revoke", async (t) => {
   const dir = temporaryDirOf(t);
   const member = await Member.start(join(dir, "member"), new SeededPrng(seed));
