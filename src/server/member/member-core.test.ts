@@ -339,17 +339,37 @@ test("a quarantined member knows no leader and does not campaign, even as the so
   }
 });
 
+async function startLeader(): Promise<Harness> {
+  const harness = new Harness(3);
+  harness.core.raft.node.campaign();
+  harness.core.raft.pump();
+  await nextTurn();
+  harness.receive("voteResponse", { isPreVote: true });
+  await nextTurn();
+  harness.receive("voteResponse");
+  await nextTurn();
+  assert.ok(harness.core.isLeader);
+  return harness;
+}
+
+test("a leader that was paused passes the proposals that it finds to its successor", async () => {
+  const harness = await startLeader();
+  const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: put })];
+  const { lastIndex, term } = harness.core.raft;
+  harness.core.receiveAll([
+    message("proposal", { from: 3n, entries }),
+    message("heartbeat", { term: term + 1, commit: 0 }),
+  ]);
+  assert.equal(harness.core.raft.lastIndex, lastIndex);
+  assert.deepEqual(
+    ofKind("proposal", harness.sent).map(({ to }) => to),
+    [2n],
+  );
+});
+
 test("passes proposals received during a leadership transfer to the next leader", async () => {
   const lead = async (): Promise<Harness> => {
-    const harness = new Harness(3);
-    harness.core.raft.node.campaign();
-    harness.core.raft.pump();
-    await nextTurn();
-    harness.receive("voteResponse", { isPreVote: true });
-    await nextTurn();
-    harness.receive("voteResponse");
-    await nextTurn();
-    assert.ok(harness.core.isLeader);
+    const harness = await startLeader();
     harness.core.raft.node.transferLeadership(2n);
     const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: put })];
     const { lastIndex } = harness.core.raft;

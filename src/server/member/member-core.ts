@@ -232,10 +232,16 @@ export class MemberCore implements RaftListener {
       if (message.kind === "append") {
         // Without a rejection, the leader does not keep resending entries for which there is no space.
         if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) node.receive(message);
-      } else if (message.kind === "proposal") {
-        const lacksSpace = this.isLeader && !this.space.admits(message);
-        if (lacksSpace || node.receive(message) === "transferring") this.#hold(message);
-      } else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
+      } else if (message.kind !== "proposal") {
+        if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
+      }
+    }
+    // A leader that resumes after a pause must first learn of its successor, or it would append these in vain.
+    for (let i = 0; i < messages.length; i++) {
+      const message = messages[i]!;
+      if (message.kind !== "proposal") continue;
+      const lacksSpace = this.isLeader && !this.space.admits(message);
+      if (lacksSpace || node.receive(message) === "transferring") this.#hold(message);
     }
     this.raft.pump();
     this.#dependencies.replies.flush();
