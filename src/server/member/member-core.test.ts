@@ -352,19 +352,34 @@ async function startLeader(): Promise<Harness> {
   return harness;
 }
 
-test("a leader that was paused passes the proposals that it finds to its successor", async () => {
+test("a leader that was paused holds proposals until it knows whether it has a successor", async () => {
+  for (const hasSuccessor of [true, false]) {
+    const harness = await startLeader();
+    harness.core.tick();
+    harness.now += 4000;
+    const { lastIndex, term } = harness.core.raft;
+    harness.propose(7);
+    harness.core.tick();
+    const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: put })];
+    harness.receive("proposal", { from: 3n, entries });
+    assert.equal(harness.core.raft.lastIndex, lastIndex);
+    if (hasSuccessor) harness.receive("heartbeat", { term: term + 1, commit: 0 });
+    else for (let i = 0; i < 3; i++) harness.core.tick();
+    await nextTurn();
+    const [appended, forwarded] = [harness.core.raft.lastIndex - lastIndex, ofKind("proposal", harness.sent).length];
+    assert.deepEqual([appended, forwarded], hasSuccessor ? [0, 2] : [2, 0]);
+  }
+});
+
+test("a leader that was paused does not hold its own requests for a successor", async () => {
   const harness = await startLeader();
-  const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: put })];
-  const { lastIndex, term } = harness.core.raft;
-  harness.core.receiveAll([
-    message("proposal", { from: 3n, entries }),
-    message("heartbeat", { term: term + 1, commit: 0 }),
-  ]);
-  assert.equal(harness.core.raft.lastIndex, lastIndex);
-  assert.deepEqual(
-    ofKind("proposal", harness.sent).map(({ to }) => to),
-    [2n],
-  );
+  harness.core.tick();
+  harness.now += 4000;
+  harness.core.requests.proposeInternal(RequestField.LeaseRevoke, Uint8Array.of(8, 1));
+  harness.receive("heartbeat", { term: harness.core.raft.term + 1, commit: 0 });
+  await nextTurn();
+  const forwarded = ofKind("proposal", harness.sent).flatMap(({ entries }) => entries);
+  assert.ok(forwarded.every(({ bytes }) => decodeInternalRaftRequest(bytes).leaseRevoke === undefined));
 });
 
 test("passes proposals received during a leadership transfer to the next leader", async () => {

@@ -24,6 +24,7 @@ import { FirstElection } from "../raft/first-election.js";
 import { HeartbeatDelays } from "../raft/heartbeat-delays.js";
 import type { RaftListener, RaftLoop } from "../raft/raft-loop.js";
 import { makeRaftLoop } from "../raft/make-raft-loop.js";
+import { Pauses } from "../raft/pauses.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { highestOwnSequence } from "../requests/request-header.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
@@ -74,8 +75,9 @@ export class MemberCore implements RaftListener {
   readonly #authListeners: AuthListener[] = [];
   readonly #heartbeats: HeartbeatDelays;
   readonly #firstElection: FirstElection;
+  readonly #pauses: Pauses;
   #leaderChanges = 0;
-  /** Proposals forwarded by peers during a leadership transfer or while the disk is full, held for the next leader. */
+  /** Proposals forwarded by peers during a leadership transfer, after a pause or while the disk is full, held for the next leader. */
   #held: Proposal[] = [];
   /** When each held proposal arrived. */
   readonly #heldSinceMs = new WeakMap<Proposal, number>();
@@ -95,7 +97,8 @@ export class MemberCore implements RaftListener {
     const firstContext = prng.uint32() * 2 ** 20;
     const waiters = this.#waiters;
     const raft = makeRaftLoop(dependencies, state, { waiters, ids, listener: this });
-    const requests = new Requests({ ...dependencies, raft, ids, waiters, firstContext, auth: ready.auth });
+    const pauses = (this.#pauses = new Pauses(raft.node, config, dependencies.nowMs));
+    const requests = new Requests({ ...dependencies, raft, pauses, ids, waiters, firstContext, auth: ready.auth });
     const parts = { ...dependencies, raft, requests, timeoutMs: requestTimeoutMs(config) };
     this.raft = raft;
     this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, dependencies.logger);
@@ -232,16 +235,10 @@ export class MemberCore implements RaftListener {
       if (message.kind === "append") {
         // Without a rejection, the leader does not keep resending entries for which there is no space.
         if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) node.receive(message);
-      } else if (message.kind !== "proposal") {
-        if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
-      }
-    }
-    // A leader that resumes after a pause must first learn of its successor, or it would append these in vain.
-    for (let i = 0; i < messages.length; i++) {
-      const message = messages[i]!;
-      if (message.kind !== "proposal") continue;
-      const lacksSpace = this.isLeader && !this.space.admits(message);
-      if (lacksSpace || node.receive(message) === "transferring") this.#hold(message);
+      } else if (message.kind === "proposal") {
+        const mustWait = this.#pauses.isLeaderInDoubt || (this.isLeader && !this.space.admits(message));
+        if (mustWait || node.receive(message) === "transferring") this.#hold(message);
+      } else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
     }
     this.raft.pump();
     this.#dependencies.replies.flush();
@@ -315,6 +312,7 @@ export class MemberCore implements RaftListener {
   tick(): void {
     const now = this.#dependencies.nowMs();
     const { cluster, isLeader, raft, requests, space } = this;
+    this.#pauses.tick(now);
     raft.tick();
     const stalledMs = raft.writes.stalledMs(now);
     // A member with a stalled disk cannot lead, so it should not campaign either.

@@ -1,5 +1,5 @@
 /**
- * Tracks batches of proposals to completion: holds them while there is no leader, proposes them to Raft, and waits
+ * Tracks batches of proposals to completion: holds them while there is no leader, or its leadership is in doubt, proposes them to Raft, and waits
  * until they reach the apply thread or time out.
  *
  * Thread: main. The caller must reject further proposals while `isOverfull` is true.
@@ -14,6 +14,7 @@ import {
   type EtcdError,
 } from "../../proto/errors/index.js";
 import { none, type RaftNode } from "../../raft/index.js";
+import type { Pauses } from "../raft/pauses.js";
 import type { ProposalBatch } from "./proposal-builder.js";
 import type { ErrorSink } from "./replies.js";
 import type { Waiters } from "./waiters.js";
@@ -23,6 +24,7 @@ const leaderlessBytesMax = bufferBytes(64 << 20);
 
 interface ProposalsOptions {
   readonly node: Pick<RaftNode, "leader" | "transferee" | "term" | "propose">;
+  readonly pauses: Pick<Pauses, "isLeaderInDoubt">;
   readonly waiters: Waiters;
   readonly replies: Pick<ErrorSink, "error">;
   readonly timeoutMs: number;
@@ -79,8 +81,12 @@ export class Proposals {
 
   /** Proposes a batch of requests to Raft, or holds it until there is a leader. */
   propose(proposals: ProposalBatch, startMs: number): void {
-    this.proposeHeld();
-    if (this.#hasLeader) return this.#propose({ proposals, startMs });
+    // A leader's own requests, such as the expiry of a lease, must never reach its successor.
+    const isInDoubt = this.#options.pauses.isLeaderInDoubt && !proposals.callIds.includes(0);
+    if (this.#hasLeader && !isInDoubt) {
+      this.#releaseHeld();
+      return this.#propose({ proposals, startMs });
+    }
     this.#leaderless.push({ proposals, startMs });
     this.#leaderlessBytes += proposals.batch.bytes.length;
   }
@@ -93,7 +99,11 @@ export class Proposals {
 
   /** Proposes the held batches if there is a leader now. */
   proposeHeld(): void {
-    if (this.#leaderless.length === 0 || !this.#hasLeader) return;
+    if (this.#leaderless.length > 0 && this.#hasLeader && !this.#options.pauses.isLeaderInDoubt) this.#releaseHeld();
+  }
+
+  #releaseHeld(): void {
+    if (this.#leaderless.length === 0) return;
     const held = this.#leaderless;
     this.#leaderless = [];
     this.#leaderlessBytes = 0;

@@ -21,6 +21,7 @@ import {
   type EtcdError,
 } from "../../proto/errors/index.js";
 import { RequestField } from "../../proto/index.js";
+import type { Pauses } from "../raft/pauses.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { ApplyCalls, type ApplyCallsOptions } from "./apply-calls.js";
 import { Callers, type CallerTable, invalidTokenCaller } from "./callers.js";
@@ -54,6 +55,7 @@ const heldCallBytesMax = bufferBytes(64 << 20);
 interface RequestsOptions {
   readonly config: Config;
   readonly raft: RaftLoop;
+  readonly pauses: Pauses;
   readonly apply: ApplyCallsOptions["apply"] & CallerTable & { readonly progress: Readonly<ApplyProgress> };
   /** The auth state that the apply thread loaded at startup. */
   readonly auth: AuthState;
@@ -96,7 +98,7 @@ export class Requests {
     this.calls = new ApplyCalls(options);
     this.permissions = new Permissions(this.calls, this.callers);
     this.#builder = new ProposalBuilder(ids, this.callers, config.maxRequestBytes);
-    this.proposals = new Proposals({ node: raft.node, waiters, replies, timeoutMs });
+    this.proposals = new Proposals({ node: raft.node, pauses: options.pauses, waiters, replies, timeoutMs });
     this.reads = new ReadIndexQueue({ node: raft.node, calls: this.calls, replies, timeoutMs, firstContext });
   }
 
