@@ -16,7 +16,6 @@ import {
   LogOutputError,
   memoryBudget,
   memoryLimitBytesMin,
-  productVersion,
   sampleHeap,
   sourceStack,
   type LogLevel,
@@ -58,6 +57,7 @@ import {
 } from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
 import { exitBySignal, exitOnFatalSignalsAsInit } from "./exit-by-signal.js";
+import { productVersion } from "./version.js";
 
 /** Time limit for a graceful shutdown, excluding the leadership transfer. After it, the process exits anyway. */
 const stopMsMax = 1000;
@@ -209,6 +209,8 @@ class Member {
     this.#server = server;
     server.logLevel = this.#logger.level;
     addServerMetrics(server);
+    const { revision, version } = productVersion();
+    registry.gaugeVector("etcd_ts_build_info").with({ revision, version }).set(1);
     this.#logger.info("starting local member", {
       "local-member-id": memberIdText(server.memberId),
       "cluster-id": memberIdText(server.clusterId),

@@ -33,7 +33,6 @@ export { EntryBatch, EntryType, normalEntryTypes } from "./entry-batch.js";
 export { clampToSafeInteger, parseGoDuration, parseGoInteger } from "./go-numbers.js";
 export { GrowableBuffer } from "./growable-buffer.js";
 export { parseTime, TimeError } from "./parse-time.js";
-export { productVersion } from "./product-version.js";
 export { goJsonString, quoteByte, quoteBytes, quoteText, runeLength } from "./go-text.js";
 export type { Environment } from "./environment.js";
 export { hashOfBytes, KeyBytes } from "./key-bytes.js";

@@ -2,7 +2,6 @@
  * Registers the server's metrics on the main thread. Each component keeps its own counts, which are copied into the
  * metrics at collection time.
  */
-import { productVersion } from "../../platform/base/index.js";
 import { featureGateStates } from "../../platform/config/index.js";
 import { registry, type Registry } from "../../platform/metrics/index.js";
 import { memberIdText, serverVersionText } from "../../state/membership/index.js";
@@ -79,8 +78,6 @@ function addLeaseMetrics(to: Registry, server: EtcdServer): void {
 
 function addConstants(to: Registry, server: EtcdServer): void {
   to.gaugeVector("etcd_server_version").with({ server_version: serverVersionText }).set(1);
-  const { revision, version } = productVersion();
-  to.gaugeVector("etcd_ts_build_info").with({ revision, version }).set(1);
   to.gaugeVector("etcd_server_id")
     .with({ server_id: memberIdText(server.memberId) })
     .set(1);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { productVersion } from "../../../src/platform/base/index.js";
+import { productVersion } from "../../../src/bin/version.js";
 import {
   base64,
   etcdRelease,

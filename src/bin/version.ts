@@ -1,7 +1,7 @@
 /** Reads the name, version and Git revision of etcd-ts from the package that it runs from. */
 import { readFileSync } from "node:fs";
+import { packageRoot } from "../platform/base/index.js";
 import { join } from "node:path";
-import { packageRoot } from "./addon-file.js";
 
 interface ProductVersion {
   readonly name: string;
