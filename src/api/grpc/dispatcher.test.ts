@@ -46,6 +46,7 @@ class Harness {
     isLeader: true,
     space: { isOutOfSpace: () => false },
     keyIndex: { rejects: () => false },
+    withdrawal: { mayForward: false },
     requests: {
       blocked: false,
       callers: { isAuthOn: false },
