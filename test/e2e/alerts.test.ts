@@ -39,6 +39,7 @@ const notTriggered = new Set([
   "EtcdMembersMissing",
   "EtcdClusterMissing",
   "EtcdMaintenanceBlocked",
+  "EtcdPrefixGrowing",
   "EtcdPrefixContained",
   "EtcdAlarm",
   "EtcdMemberWithdrawn",

@@ -225,6 +225,7 @@ for (const valueBytes of [100 << 10, 1 << 20]) {
     t.after(() => member.kill());
     const value = Buffer.alloc(valueBytes, "v").toString("base64");
     let stored = 0;
+    let lastKey = "";
     const fillUp = async (name: number): Promise<void> => {
       const client = new GrpcClient(member.port);
       for (let i = 0; ; i++) {
@@ -235,13 +236,14 @@ for (const valueBytes of [100 << 10, 1 << 20]) {
           break;
         }
         stored += valueBytes;
+        lastKey = `fill ${name} ${i}`;
       }
       client.close();
     };
     await Promise.all(Array.from({ length: 32 }, (_, name) => fillUp(name)));
     t.diagnostic(`${(stored / 2 ** 20).toFixed(0)} MiB were stored`);
     assert.ok(stored > (megabytes << 20) / 4, `only ${stored} bytes were stored`);
-    assert.ok(await has(member.port, "fill 0 0"));
+    assert.ok(await has(member.port, lastKey));
     const client = new GrpcClient(member.port);
     const range = { key: base64("fill"), range_end: base64("film") };
     const { header } = await callOn(client, "KV/DeleteRange", range);

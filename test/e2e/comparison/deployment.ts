@@ -251,7 +251,7 @@ export class Deployment {
 
   async #lockKeys(): Promise<string[]> {
     const { kvs } = await this.call("KV/Range", { key: base64("locks/"), range_end: base64("locks0") });
-    return (kvs as JsonObject[]).map(({ key }) => Buffer.from(String(key), "base64").toString());
+    return ((kvs ?? []) as JsonObject[]).map(({ key }) => Buffer.from(String(key), "base64").toString());
   }
 
   #supervise(member: ClusterMember): void {

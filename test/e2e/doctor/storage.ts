@@ -63,8 +63,16 @@ export const storageScenarios: readonly Scenario[] = [
       };
       await it.cure(expected, async (fix) => {
         await it.paste(fix);
-        const findings = (await it.diagnosis(() => true)).flatMap((check) => check.findings);
-        const advice = findings.find(({ id }) => id === "nospace-alarm")!.fix;
+        let advice = "";
+        await until(async () => {
+          const findings = (await it.diagnosis(() => true)).flatMap((check) => check.findings);
+          advice = findings.find(({ id }) => id === "nospace-alarm")!.fix;
+          if (advice.includes("etcdctl compact")) return true;
+          // etcd's file can reach the quota with so many free pages that a defragmentation is enough.
+          await it.paste(advice);
+          await fill(a, 3);
+          return false;
+        }, "only a compaction can make room");
         assert.match(advice, /^First save a snapshot[^`]*`[^`]*`\. Do not compact yet/);
         await it.paste(advice);
         const file = join(it.directory, /snapshot save (\S+)/.exec(advice)![1]!);
