@@ -1,10 +1,11 @@
 /** `etcdctl doctor` on healthy clusters, and on clusters with faults of membership, replication and latency. */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { productVersion } from "../../../src/bin/version.js";
 import {
+  packageRoot,
   base64,
   etcdRelease,
   etcdTest,
@@ -83,7 +84,8 @@ testWithBoth(
     const args = ["doctor", endpointsOf(first), ...lenientTiming, "--ignore=failure-tolerance"];
     const { code, stdout } = await runOwnEtcdctl(args);
     assert.equal(code, 0, stdout);
-    const ours = ["etcd-ts", productVersion().version];
+    const { version } = JSON.parse(readFileSync(join(packageRoot, "package.json"), "utf8")) as { version: string };
+    const ours = ["etcd-ts", version];
     const theirs = etcd === programPath("etcd") ? ours : ["etcd", (await first.status())["version"]];
     assert.match(stdout, new RegExp(`^${first.name} +(leader|follower) +${theirs.join(" ")} +http`, "m"));
     const { members } = JSON.parse((await runOwnEtcdctl([...args, "-w", "json"])).stdout) as { members: JsonObject[] };
