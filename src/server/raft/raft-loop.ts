@@ -104,6 +104,7 @@ export class RaftLoop {
   /** Bytes of the entries that wait for the WAL, or have not been passed to the apply thread. */
   #pendingBytes = 0;
   #isPumping = false;
+  #mustSaveCommit = false;
 
   constructor(options: RaftLoopOptions, settings: RaftSettings, recovered: RecoveredState) {
     const { network, wal, apply, nowMs, logger } = options;
@@ -187,6 +188,11 @@ export class RaftLoop {
       this.#options.network.flush();
     } while (this.#reportLeader() || this.#reportResults());
     this.#isPumping = false;
+    if (this.#mustSaveCommit) {
+      this.#mustSaveCommit = false;
+      node.saveCommit();
+      writes.awaitAll();
+    }
     this.#pendingBytes = node.log.bytesAfter(Math.min(node.applyingIndex, node.durableIndex));
     if (node.delaysCommit !== this.#isCommitTimerRunning) {
       this.#isCommitTimerRunning = !this.#isCommitTimerRunning;
@@ -301,6 +307,8 @@ export class RaftLoop {
   confChangeApplied(index: number, confState: ConfState): void {
     this.node.confChangeApplied(index, confState);
     this.#options.truncation.confChanged(index, confState);
+    // After a restart, the only other member that knew of this commit may have been removed by it.
+    this.#mustSaveCommit = true;
     this.applied();
   }
 
