@@ -14,8 +14,9 @@ import { framedEvent, readEvents } from "../call-events.js";
 import { servedMethods } from "./methods.js";
 
 const pingIntervalMs = 500;
-/** Number of ping intervals without input after which the connection has failed, and without calls after which it closes. */
+/** Number of ping intervals without input after which the connection has failed. */
 const silentIntervalsMax = 10;
+/** Number of ping intervals without calls after which the connection is closed. */
 const idleIntervalsMax = 60;
 const unsentBytesMax = bufferBytes(64 << 20);
 /** While clients have left this much unread, large unary responses are discarded. Streams have flow control. */

@@ -77,7 +77,7 @@ export class MemberCore implements RaftListener {
   readonly #firstElection: FirstElection;
   readonly #pauses: Pauses;
   #leaderChanges = 0;
-  /** Proposals forwarded by peers during a leadership transfer, after a pause or while the disk is full, held for the next leader. */
+  /** Peers' proposals that are held during a leadership transfer, after a pause, or while the disk is full. */
   #held: Proposal[] = [];
   /** When each held proposal arrived. */
   readonly #heldSinceMs = new WeakMap<Proposal, number>();

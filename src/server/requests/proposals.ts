@@ -1,6 +1,6 @@
 /**
- * Tracks batches of proposals to completion: holds them while there is no leader, or its leadership is in doubt, proposes them to Raft, and waits
- * until they reach the apply thread or time out.
+ * Tracks batches of proposals to completion: holds them while there is no leader or this leader has just resumed from a
+ * pause, proposes them to Raft, and waits until they reach the apply thread or time out.
  *
  * Thread: main. The caller must reject further proposals while `isOverfull` is true.
  */

@@ -85,7 +85,7 @@ export class Withdrawal {
     return this.#health;
   }
 
-  /** Why the member asks its clients to use the other members, or null if it does not. */
+  /** Why the member is drained, withdrawn or stale, or null if it is in service. */
   get reason(): string | null {
     const health = this.#health;
     return health.state === "serving" || health.state === "degraded" ? null : health.reason;
