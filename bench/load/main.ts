@@ -1,5 +1,6 @@
 /** Entry point of `npm run bench`. The options select what is measured; see options.ts. */
 import { compare } from "./compare.js";
+import { benchLargeStore } from "./large-store/index.js";
 import { readOptions, usage } from "./options.js";
 import { writePage } from "./page/index.js";
 import { buildPrograms } from "./programs.js";
@@ -8,6 +9,7 @@ import { tune } from "./tune.js";
 
 /** Returns whether the benchmark ran successfully. */
 async function main(args: readonly string[]): Promise<boolean> {
+  if (args.includes("--large-store")) return await benchLargeStore(args);
   const options = readOptions(args);
   if (options === undefined) console.log(usage);
   else if (options.endpoints.length > 0) return await benchRunningCluster(options, () => buildPrograms(["load"])[0]!);

@@ -84,6 +84,7 @@ ${connectionUsage}
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
                     slow (one run, under 10 minutes)
+  --large-store     instead, measure stores of gigabytes during maintenance; --large-store --help lists its options
   --page            measure the results of docs/benchmarks.md and print them as Markdown (about 45 minutes);
                     --only selects parts, and --all adds the detailed ones, which take hours
   --turns N         number of runs of each server (default 3; with --page 1 to 5, depending on the part)
@@ -208,17 +209,17 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
   };
 }
 
-function integerOf(name: string, text: string | undefined, defaultValue: number): number {
+export function integerOf(name: string, text: string | undefined, defaultValue: number): number {
   const value = numberOf(name, text, defaultValue);
   if (!Number.isInteger(value)) throw new Error(`--${name}: ${text} is not a whole number`);
   return value;
 }
 
-function numbersOf(name: string, text: string): number[] {
+export function numbersOf(name: string, text: string): number[] {
   return text.split(",").map((each) => numberOf(name, each, Number.NaN));
 }
 
-function numberOf(name: string, text: string | undefined, defaultValue: number): number {
+export function numberOf(name: string, text: string | undefined, defaultValue: number): number {
   const value = text === undefined ? defaultValue : Number(text);
   if (!Number.isFinite(value) || value <= 0) throw new Error(`--${name}: ${text ?? ""} is not a positive number`);
   return value;

@@ -86,6 +86,7 @@ export const extendedFiles: readonly string[] = [
     "bench-endpoints",
     "bench-endpoints-secure",
     "bench-kubernetes",
+    "bench-large-store",
     "bench-scenarios",
     "bench-workloads",
     "hostile-clients",

@@ -1,5 +1,6 @@
 // This program puts incompressible values with etcd's Go client, which balances them over the endpoints. It stops after
-// a duration or a number of bytes, whichever comes first, and prints its results as one JSON line.
+// a duration or a number of bytes, whichever comes first, and prints its results as one JSON line. With --step, it runs
+// a step of the large-store workload instead; see large_store.go.
 package main
 
 import (
@@ -72,6 +73,10 @@ func put(client *clientv3.Client, pool string) error {
 
 func main() {
 	flag.Parse()
+	if *step != "" {
+		largeStoreSteps[*step]()
+		return
+	}
 	client, pool := connect(), randomPool()
 	var (
 		writers   sync.WaitGroup
