@@ -9,9 +9,12 @@ import {
   decodeRangeResponse,
   encodeInternalRaftRequest,
   encodeRangeRequest,
+  encodeWatchRequest,
+  putOp,
   type RequestOpInit,
   type TxnRequestInit,
 } from "../proto/index.js";
+import type { Backend } from "../storage/backend/index.js";
 import { ApplyLoop } from "./apply-loop.js";
 import { InternalCallWriter, InternalOp } from "./leases/internal-calls.js";
 import { appliedBefore } from "./leases/lease-events.js";
@@ -23,7 +26,7 @@ import {
   type ApplyProgress,
 } from "./messages/messages.js";
 import { callRecord, parseReplies, type Reply } from "../platform/native/batches.test-support.js";
-import { raftTerm, Harness } from "./harness.test-support.js";
+import { methods, raftTerm, Harness } from "./harness.test-support.js";
 
 /** The receiving end of a mailbox. Frames messages as the addon does. */
 class FakeMailbox {
@@ -55,14 +58,19 @@ interface LoopHarness {
   /** For each LEASES message, the applied index before its events. */
   readonly leaseMessageIndexes: number[];
   readonly failures: unknown[];
+  readonly timers: (() => void)[];
   /** Runs one scheduled turn. */
   step(): void;
   /** Runs turns until none is scheduled. Returns how many ran. */
   settle(): number;
 }
 
-async function openLoop(toMainFull: { value: boolean } = { value: false }): Promise<LoopHarness> {
-  const harness = await Harness.open();
+async function openLoop(
+  toMainFull: { value: boolean } = { value: false },
+  majorPageFaults = () => 0,
+): Promise<LoopHarness> {
+  const harness = await Harness.open({ majorPageFaults });
+  const timers: (() => void)[] = [];
   const inbox = new FakeMailbox();
   // The applier sends some responses itself.
   const replies = harness.sent;
@@ -93,6 +101,7 @@ async function openLoop(toMainFull: { value: boolean } = { value: false }): Prom
     },
     reply: (bytes, length) => void replies.push(...parseReplies(bytes, length)),
     schedule: (turn) => void turns.push(turn),
+    after: (_, run) => void timers.push(run),
     fatal: (error) => void failures.push(error),
   });
   const step = (): void => {
@@ -105,7 +114,7 @@ async function openLoop(toMainFull: { value: boolean } = { value: false }): Prom
     for (; turns.length > 0 && count < 1000; count++) step();
     return count;
   };
-  return { harness, inbox, loop, replies, progress, leaseMessageIndexes, failures, step, settle };
+  return { harness, inbox, loop, replies, progress, leaseMessageIndexes, failures, timers, step, settle };
 }
 
 function entriesMessage(firstIndex: number, count: number, valueBytes = 1, term = raftTerm): Uint8Array {
@@ -173,6 +182,42 @@ test("responds to the entries and reads of one wake-up in one batch, and reports
   assert.deepEqual(replies.map(({ callId }) => callId).sort(), [1, 2, 3, 50, 51]);
   assert.equal(progress.appliedIndex, 3);
   assert.equal(progress.revision, 4);
+});
+
+test("after a page fault, entries wait for the previous values that watchers need, but reads do not", async () => {
+  let faults = 0;
+  const { harness, inbox, loop, replies, timers, settle } = await openLoop(undefined, () => faults);
+  const fetches: { main: number; finish: (hasWaited: boolean) => void }[] = [];
+  (harness.backend as Backend).prefetchRecord = (main, _sub, finish) => fetches.push({ main, finish }) > 0;
+  const responded = (...messages: Uint8Array[]): number[] => {
+    inbox.messages.push(...messages);
+    loop.wake();
+    settle();
+    return replies.splice(0).map(({ callId }) => callId);
+  };
+  const key = Buffer.from("a");
+  faults++;
+  assert.deepEqual([responded(entriesMessage(1, 1)), responded(entriesMessage(2, 1)), fetches], [[1], [2], []]);
+  const watch = encodeWatchRequest({ requestUnion: { case: "createRequest", value: { key, prevKv: true } } });
+  const method = methods.indexOf("/etcdserverpb.Watch/Watch");
+  responded(
+    callsMessage(0, callRecord(90, method, new Uint8Array(0))),
+    callsMessage(0, callRecord(90, method, watch, CallKind.Message)),
+  );
+  const count = callRecord(91, 0, encodeRangeRequest({ key, countOnly: true }));
+  assert.deepEqual(
+    responded(entriesMessage(3, 1), txnMessage(4, { success: [putOp({ key })] }), callsMessage(0, count)),
+    [91],
+  );
+  assert.deepEqual(
+    fetches.map(({ main }) => main),
+    [3, 3],
+  );
+  fetches[0]!.finish(true);
+  assert.deepEqual(responded(), [3, 90]);
+  // The second prefetch never finishes, as on a stalled disk.
+  timers.pop()!();
+  assert.deepEqual(responded(), [4, 90]);
 });
 
 test("an entry of the size of a Kubernetes object takes a single turn", async () => {

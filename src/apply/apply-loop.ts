@@ -3,8 +3,8 @@
  * as one batch, and reports progress to the main thread. Entries have priority: the work that calls may do in a turn is
  * bounded (`calls.ts`).
  *
- * Entries queue here while a long write is in progress, a snapshot is being installed, or the backend is full. Calls
- * are still served during that time. Raft bounds the queue: it hands out no more entries while 64 MiB are unapplied
+ * Entries queue here while a long write is in progress, a snapshot is being installed, the backend is full, or the records
+ * that they read are being prefetched. Calls are still served during that time. Raft bounds the queue: it hands out no more entries while 64 MiB are unapplied
  * (`maxApplyingSize`).
  *
  * The loop is driven by its mailboxes and by `schedule`, so tests can run it without a thread.
@@ -40,6 +40,20 @@ const smallReceiveBytes = 16 << 10;
  */
 const progressEntries = 256;
 
+/**
+ * Maximum time for which entries wait for a prefetch. They may not need all of its records, and must not depend on a disk
+ * that has stalled.
+ */
+const prefetchWaitMsMax = 50;
+
+/** A copy of an ENTRIES or INSTALL message that cannot be processed yet. */
+interface QueuedMessage {
+  readonly bytes: Uint8Array;
+  readonly prefetch: { isPending: boolean } | null;
+}
+
+const isReady = (message: QueuedMessage | undefined): boolean => message !== undefined && !message.prefetch?.isPending;
+
 /** The receiving end of a mailbox. */
 export interface Inbox {
   receive(into: Uint8Array): number;
@@ -67,6 +81,8 @@ interface ApplyLoopOptions {
   readonly reply: (bytes: Uint8Array, length: number) => void;
   /** Schedules one iteration of the apply loop to run after the other tasks queued on this thread. */
   readonly schedule: (turn: () => void) => void;
+  /** Runs a function once after the given time. If undefined, entries wait for a prefetch without a limit. */
+  readonly after?: ((milliseconds: number, run: () => void) => void) | undefined;
   readonly fatal: (error: unknown) => void;
 }
 
@@ -84,8 +100,8 @@ export class ApplyLoop {
   #suspended = false;
   /** True while a snapshot is being installed. No entry is applied during that time. */
   #installing = false;
-  /** Copies of the ENTRIES and INSTALL messages that cannot be processed yet. */
-  readonly #queued: Uint8Array[] = [];
+  readonly #queued: QueuedMessage[] = [];
+  #hasPrefetchTimer = false;
   #scheduled = false;
   /** True while the backend must flush before more entries can be applied. */
   #full = false;
@@ -145,6 +161,7 @@ export class ApplyLoop {
 
   #run(): void {
     const { calls, watches, applier, backend } = this.#options;
+    const appliedBefore = applier.appliedIndex;
     calls.beginTurn();
     watches.beginTurn();
     this.#resume();
@@ -154,13 +171,15 @@ export class ApplyLoop {
     watches.work();
     this.#sendReplies();
     watches.flush();
+    if (applier.appliedIndex !== appliedBefore) calls.prefetcher.detectPageFault();
     const isFarBehind = applier.appliedIndex - this.#progress.appliedIndex >= progressEntries;
     const isNewTerm = applier.appliedTerm !== this.#reportedTerm;
     const hasWatchingChanged = watches.streams > 0 !== this.#progress.watchStreams > 0;
     const hasFilled = backend.isFull && !this.#progress.isBackendFull;
     if (isFarBehind || isNewTerm || hasWatchingChanged || hasFilled || this.#progressDue) this.reportProgress();
     if (backend.isFull && !this.#full) this.#waitForCapacity();
-    const hasEntries = this.#suspended || (this.#canApply && this.#queued.length > 0);
+    const hasEntries = this.#suspended || (this.#canApply && isReady(this.#queued[0]));
+    if (!this.#hasPrefetchTimer && this.#queued[0]?.prefetch?.isPending === true) this.#limitPrefetchWait();
     if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork) this.wake();
     else if ((this.#installing || this.#queued.length === 0) && applier.appliedIndex <= this.#commitLimit)
       this.#drained?.();
@@ -178,8 +197,8 @@ export class ApplyLoop {
   #resume(): void {
     if (this.#suspended) this.#suspended = !this.#options.applier.resume();
     let done = 0;
-    for (let bytes = 0; this.#canApply && done < this.#queued.length && bytes < inboxBytesUsual;) {
-      const queued = this.#queued[done++]!;
+    for (let bytes = 0; this.#canApply && isReady(this.#queued[done]) && bytes < inboxBytesUsual;) {
+      const queued = this.#queued[done++]!.bytes;
       bytes += queued.length;
       this.#applyMessage(this.#message.reset(queued, 0));
     }
@@ -223,13 +242,36 @@ export class ApplyLoop {
     } else if (kind === ApplyMessageKind.Calls) {
       message.callsHeader(this.#callsHeader);
       this.#options.calls.accept(this.#callsHeader, bytes, message.recordsStart, message.recordsEnd);
-    } else if (!this.#canApply || this.#queued.length > 0) {
-      this.#queued.push(copyOf(bytes, start, start + messageBytes));
     } else {
+      const prefetch = kind === ApplyMessageKind.Entries ? this.#prefetch() : null;
+      if (prefetch !== null || !this.#canApply || this.#queued.length > 0)
+        return void this.#queued.push({ bytes: copyOf(bytes, start, start + messageBytes), prefetch });
       this.#applyMessage(kind);
       // The applier is still reading this buffer, so it must not be reused.
       if (this.#suspended && bytes === this.#inbox.bytes) this.#inbox.renew();
     }
+  }
+
+  /** Starts to prefetch for the ENTRIES message that `#message` points to. Returns null if that is not needed. */
+  #prefetch(): QueuedMessage["prefetch"] {
+    const { prefetcher } = this.#options.calls;
+    if (!prefetcher.shouldPrefetch) return null;
+    const prefetch = { isPending: true };
+    const isStarted = prefetcher.beginEntries(this.#message, () => {
+      prefetch.isPending = false;
+      this.wake();
+    });
+    return isStarted ? prefetch : null;
+  }
+
+  #limitPrefetchWait(): void {
+    const waiting = [...this.#queued];
+    this.#hasPrefetchTimer = true;
+    this.#options.after?.(prefetchWaitMsMax, () => {
+      this.#hasPrefetchTimer = false;
+      for (const { prefetch } of waiting) if (prefetch !== null) prefetch.isPending = false;
+      this.wake();
+    });
   }
 
   #applyMessage(kind: ApplyMessageKind): void {

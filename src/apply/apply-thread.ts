@@ -8,6 +8,7 @@ import { MembershipStore } from "../state/membership/index.js";
 import type { Registry } from "../platform/metrics/index.js";
 import { ReplyBatchWriter } from "../platform/native/index.js";
 import {
+  checkEnvironment,
   LmdbBackend,
   lmdbBackendDefaults,
   StoreCorruptError,
@@ -18,6 +19,7 @@ import {
 import {
   RevisionStatus,
   type CheckpointFile,
+  type IndexCheckpoint,
   type MvccStore,
   type KeyValueHash,
   type MvccStoreOptions,
@@ -43,6 +45,7 @@ import { HeaderWriter } from "./requests/response.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-store.js";
 import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
 import { Watches } from "./watch/index.js";
+import { scheduleRecordChecks } from "./maintenance/record-check.js";
 import { StateSampler } from "./maintenance/state-sampler.js";
 
 /** etcd's defaults, used when `ApplyInit` does not set a value. */
@@ -142,26 +145,21 @@ export class ApplyThread {
       onFatal: (error) => (thread === null ? postFatal(dependencies, error, true) : thread.#fail(error, true)),
       onCommit: (report) => {
         metrics.committed(report);
-        thread?.committed();
+        thread?.committed(report.bytes);
       },
       onPostponed: () => thread !== null && thread.#loop.reportProgress(),
     });
-    const { clock, logger } = dependencies;
-    const defragment = { backend, metrics, clock, logger, path: init.backendPath };
-    await installAtStart(init.mark, { backend, snapshotDir: init.snapshotDir, logger });
-    await defragmentAtStart(init.bootstrapDefragBytes ?? 0, defragment);
-    const opened = await openStore({
-      backend,
-      mvcc,
-      leaseTtlMin: init.leaseTtlMin ?? leaseTtlMin,
-      hashBasis: prngOf(dependencies).uint32(),
-      checkpoint,
-      verifies: init.verifies ?? false,
-      logger,
-    });
-    const auth = new AuthStore(backend, logger.named("auth"));
-    const tenants = TenantStore.open({ backend, store: opened.store, auth, logger });
-    thread = new ApplyThread(init, dependencies, { ...opened, backend, auth, tenants, metrics });
+    const state = await openState(init, dependencies, { backend, metrics, checkpoint }).catch(
+      async (error: unknown) => {
+        if (backend.isUnverified !== true) throw error;
+        // Corruption can cause any error. Only the check of the whole file identifies it, so that it is repaired.
+        backend.distrust!();
+        await backend.close();
+        checkEnvironment(init.backendPath);
+        throw error;
+      },
+    );
+    thread = new ApplyThread(init, dependencies, state);
     return thread;
   }
 
@@ -195,7 +193,8 @@ export class ApplyThread {
     const fatal = (error: unknown): void => this.#fail(error, false);
     const isBusy = (): boolean => applier.isBusy;
     const firstUnread = (): number => watches.firstUnread;
-    const compactor = newCompactor(init, dependencies, shared, { isBusy, firstUnread, wake, fatal });
+    const beforeRemoval = (revision: number) => this.#checkpointer?.beforeRemoval(revision);
+    const compactor = newCompactor(init, dependencies, shared, { isBusy, firstUnread, beforeRemoval, wake, fatal });
     this.#compactor = compactor;
     const yieldNow = yieldFunction(dependencies);
     const slices = { send: reply, yield: yieldNow, fatal };
@@ -252,16 +251,20 @@ export class ApplyThread {
       toMain,
       reply,
       schedule,
+      after: dependencies.after,
       fatal,
     });
     this.#postReady(shared, restoredLeases);
+    const { after, registry } = dependencies;
+    if (init.backendCheckIntervalMs !== undefined && after !== undefined)
+      scheduleRecordChecks({ ...shared, compactor, intervalMs: init.backendCheckIntervalMs, after, registry, fatal });
     compactor.resume();
   }
 
   /** Called when the backend has flushed a commit. */
-  committed(): void {
+  committed(bytes: number): void {
     this.#loop.committed();
-    this.#checkpointer?.committed();
+    this.#checkpointer?.committed(bytes);
   }
 
   /** Called when the main thread has sent messages. */
@@ -373,8 +376,31 @@ export class ApplyThread {
     this.#loop.end();
     this.#compactor.stop();
     this.#checkpointer?.stop();
+    if (!kill) this.#backend.distrust?.();
     postFatal(this.#dependencies, error, kill);
   }
+}
+
+async function openState(
+  init: ApplyInit,
+  dependencies: ApplyDependencies,
+  { backend, metrics, checkpoint }: Pick<OpenedState, "backend" | "metrics"> & { checkpoint: IndexCheckpoint | null },
+): Promise<OpenedState> {
+  const { clock, logger } = dependencies;
+  await installAtStart(init.mark, { backend, snapshotDir: init.snapshotDir, logger });
+  await defragmentAtStart(init.bootstrapDefragBytes ?? 0, { backend, metrics, clock, logger, path: init.backendPath });
+  const opened = await openStore({
+    backend,
+    mvcc: mvccDependencies(dependencies),
+    leaseTtlMin: init.leaseTtlMin ?? leaseTtlMin,
+    hashBasis: prngOf(dependencies).uint32(),
+    checkpoint,
+    verifies: init.verifies ?? false,
+    logger,
+  });
+  const auth = new AuthStore(backend, logger.named("auth"));
+  const tenants = TenantStore.open({ backend, store: opened.store, auth, logger });
+  return { ...opened, backend, auth, tenants, metrics };
 }
 
 /** State shared by the applier, the compactor, the calls and the watches. */
@@ -409,7 +435,7 @@ function newCompactor(
   init: ApplyInit,
   dependencies: ApplyDependencies,
   shared: SharedParts,
-  thread: Pick<CompactorOptions, "isBusy" | "firstUnread" | "wake" | "fatal">,
+  thread: Pick<CompactorOptions, "isBusy" | "firstUnread" | "beforeRemoval" | "wake" | "fatal">,
 ): Compactor {
   const { sleep, logger } = dependencies;
   const yieldNow = yieldFunction(dependencies);
@@ -540,6 +566,7 @@ function openLmdb(init: ApplyInit, startRebuild: StartRebuild | undefined, event
     ...(init.backendBatchIntervalMs > 0 && { batchIntervalMs: init.backendBatchIntervalMs, batchIntervalsMax: 1 }),
     batchChangesMax: init.backendBatchLimit,
     compresses: init.backendCompression ?? false,
+    defersVerification: init.backendCheckIntervalMs !== undefined,
     quotaBytes: init.quotaBackendBytes > 0 ? init.quotaBackendBytes : defaultQuotaBytes,
     startRebuild,
     ...events,

@@ -43,12 +43,12 @@ import { respondWithUsage } from "./read/usage.js";
 import type { HeaderWriter } from "./requests/response.js";
 import { encodeMemberList, encodeStatus, encodeTenantList, type StatusSources } from "./maintenance/status.js";
 import type { Watches } from "./watch/index.js";
-import { loggedRequest, RangeFields } from "../proto/index.js";
+import { loggedRequest, OpKind, RangeFields } from "../proto/index.js";
 
 /** Maximum number and total bytes of waiting calls. Further calls are rejected. */
 const waitingCallsMax = 100_000;
 const waitingBytesMax = bufferBytes(64 << 20);
-/** Maximum size of a single-key Range request that may be deferred while its record is prefetched from disk. */
+/** Maximum size of a read request that may be deferred while its records are prefetched from disk. */
 const prefetchRequestBytesMax = 4096;
 /** Normal number of long reads (those that need several time slices) in progress at once. See `WaitingReads`. */
 const longReadsMax = 2;
@@ -150,7 +150,7 @@ interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<Prefetc
 }
 
 interface Header extends CallsHeader {
-  /** Set on a single-key Range whose record has already been prefetched from disk. */
+  /** Set on a read whose records have already been prefetched from disk. */
   readonly isPrefetched?: true;
 }
 
@@ -195,7 +195,7 @@ export class Calls {
   readonly hashes: Hashes;
   readonly #streams: RangeStreams;
   readonly #largeRanges: LargeRangeReader;
-  readonly #prefetcher: Prefetcher;
+  readonly prefetcher: Prefetcher;
   readonly #leases: LeaseResponder;
   readonly #auth: AuthResponder;
   readonly #permissions: Permissions;
@@ -219,7 +219,7 @@ export class Calls {
       pressure: this.#pressure,
       onEnd: (read, length, rejected) => void this.#recordRead(read, { ranges: 1, rejected }, length, read.request),
     });
-    this.#prefetcher = new Prefetcher(options);
+    this.prefetcher = new Prefetcher(options);
     this.#leaseLists = new LeaseLists(options);
     this.#leaseKeyLists = new LeaseKeyLists(options);
     this.#leases = new LeaseResponder(options, this.#leaseLists, this.#leaseKeyLists);
@@ -232,7 +232,7 @@ export class Calls {
     const inSlices =
       this.#waitingLongReads.length + this.#active.length + this.hashes.pending + this.#leaseLists.pending;
     const inParts = this.#leaseKeyLists.pending + this.#streams.pending + this.#largeRanges.pending;
-    return this.#waitingCalls + this.#prefetcher.pending + inSlices + inParts;
+    return this.#waitingCalls + this.prefetcher.pending + inSlices + inParts;
   }
   get pendingBytes(): number {
     return this.#waitingBytes;
@@ -365,7 +365,8 @@ export class Calls {
       return;
     }
     const handler = this.#handlers[method] ?? "unknown";
-    if (handler === "range" && this.#prefetcher.shouldPrefetch && this.#prefetch(header)) return;
+    const isRead = handler === "range" || handler === "txn";
+    if (isRead && this.prefetcher.shouldPrefetch && this.#prefetch(handler, header)) return;
     if (handler === "range") return this.#read(ReadMethod.Range, callId, header, bytes, messageStart, messageEnd);
     if (handler === "txn") return this.#read(ReadMethod.Txn, callId, header, bytes, messageStart, messageEnd);
     const rejection = authorizer.isEnabled ? this.#authorize(handler) : null;
@@ -448,15 +449,20 @@ export class Calls {
     }
   }
 
-  /** Defers the current Range until its record has been read from disk. Returns false if it should be served now. */
-  #prefetch(header: Header): boolean {
+  /** Defers the current read until its records have been read from disk. Returns false if it should be served now. */
+  #prefetch(handler: "range" | "txn", header: Header): boolean {
+    const { authorizer } = this.#options;
     const { bytes, messageStart, messageEnd, recordStart, recordEnd } = this.#records;
     if (header.isPrefetched === true || recordEnd - recordStart > prefetchRequestBytesMax) return false;
-    this.#range.read(bytes, messageStart, messageEnd);
-    if (this.#options.authorizer.checkRead(this.#range) !== null) return false;
+    const isRange = handler === "range";
+    if (isRange) this.#range.read(bytes, messageStart, messageEnd);
+    const denial = isRange
+      ? authorizer.checkRead(this.#range)
+      : authorizer.checkReadonlyTxn(bytes, messageStart, messageEnd);
+    if (denial !== null) return false;
     const record = copyOf(bytes, recordStart, recordEnd);
     const prefetched: Header = { ...header, isPrefetched: true };
-    return this.#prefetcher.begin(this.#range, () => {
+    return this.prefetcher.beginRead(isRange ? OpKind.Range : OpKind.Txn, bytes, messageStart, messageEnd, () => {
       this.#enqueue(this.#ready, this.#ready.length, prefetched, record, 0, record.length);
       this.#options.wake();
     });
@@ -482,7 +488,7 @@ export class Calls {
       }
     }
     const milliseconds = this.#recordRead({ method, startedAt, startMs }, call, null, bytes, start, end);
-    if (milliseconds > diskMsMin && this.#prefetcher.detectPageFault())
+    if (milliseconds > diskMsMin && this.prefetcher.detectPageFault())
       this.#turnCalls += Math.ceil(milliseconds * callsPerDiskMs);
   }
 

@@ -12,7 +12,7 @@ import { bytesText } from "../platform/base/index.js";
 import { ReplyBatchWriter } from "../platform/native/index.js";
 import type { SnapshotFreshness } from "../proto/index.js";
 import type { BoltLayout } from "../storage/bolt/index.js";
-import type { PinnedFile, PinnedRead, PinnedReader } from "../storage/backend/index.js";
+import { StoreCorruptError, type PinnedFile, type PinnedRead, type PinnedReader } from "../storage/backend/index.js";
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
 import {
   digestBytes,
@@ -179,6 +179,7 @@ export class SnapshotsJob {
       else await this.#send(transfer, transfer.callId, read);
       return null;
     } catch (error) {
+      if (error instanceof StoreCorruptError) open.reader.distrust();
       if (!(error instanceof TransferAbortedError)) throw error;
       if (error.reason === null) return null;
       this.#log("warn", "aborted a database snapshot", { error: error.reason });
@@ -221,7 +222,11 @@ export class SnapshotsJob {
   /** Sends the database to the main thread, either as the LMDB file itself or converted to a bbolt file. */
   async #sendFile(transfer: Transfer, read: PinnedRead, file: PinnedFile | null): Promise<void> {
     const writer = new SnapshotFileWriter(read);
-    if (file !== null) return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
+    if (file !== null) {
+      // The file is sent without being interpreted. A peer would reject a corrupt one at every attempt.
+      await read.verifyRecords(() => this.#pause(transfer));
+      return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
+    }
     const layout = await this.#size(transfer, writer.size());
     await this.#sendChunks(transfer, writer.stateOf(layout.fileBytes), writer.write(layout));
   }

@@ -94,6 +94,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "backend-bbolt-freelist-type": ["selects bbolt's freelist type", "docs/configuration.md", "the backend is LMDB"],
   "backend-batch-interval": ["commits after that time", "src/storage/backend/backend.test.ts", "batchIntervalMs: 10"],
   "backend-batch-limit": ["commits after this many changes", here],
+  "backend-check-interval": ["no client reads", "test/e2e/database-check.test.ts", "--backend-check-interval"],
   "backend-compression": ["has no such option", here],
   "auto-maintenance": ["has no such option", "test/e2e/auto-maintenance.test.ts", "--auto-maintenance"],
   "max-txn-ops": ["rejects transactions with more operations", conformance, "--max-txn-ops"],

@@ -97,7 +97,7 @@ export const fixedBugMutations: readonly Mutation[] = [
     edits: [
       edit("storage/mvcc/index-checkpoint", "if (index.get(chunk, start, start + length, Infinity))", "if (true)"),
     ],
-    test: { file: "src/apply/maintenance/checkpointer", name: "stays detached" },
+    test: { file: "src/apply/maintenance/checkpointer", name: "attachment of a deleted key" },
   },
   {
     name: "a zeroed key index checkpoint is loaded as empty",

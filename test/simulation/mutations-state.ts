@@ -145,11 +145,7 @@ const compaction: readonly Mutation[] = [
     name: "a compaction goes one revision too far",
     rule: "revisions after the compaction revision are kept",
     edits: [
-      edit(
-        "storage/mvcc/compaction",
-        "if (main > this.scheduled.revision) {",
-        "if (main > this.scheduled.revision + 1) {",
-      ),
+      edit("storage/mvcc/compaction", "if (main > this.scheduled.revision)", "if (main > this.scheduled.revision + 1)"),
     ],
   },
   {

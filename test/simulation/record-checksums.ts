@@ -1,18 +1,18 @@
 /** Gives a `MemoryBackend` the record checksums that LMDB has. Key index checkpoints and state samples need them. */
-import { crc32c } from "../../src/platform/native/index.js";
 import {
   checksumsModulus,
   emptyRecordView,
+  recordChecksum,
   type Backend,
+  type MemoryBackend,
   type RecordVisitor,
 } from "../../src/storage/backend/index.js";
-
-const checksumOf = (main: number, sub: number, record: Uint8Array): number => crc32c(256 * main + sub, record);
 
 /** The totals of the records before `position`. */
 class Totals implements RecordVisitor {
   readonly position = { main: 0, sub: 0 };
   count = 0;
+  removedCount = 0;
   stored = 0;
   written = 0;
 
@@ -24,11 +24,12 @@ class Totals implements RecordVisitor {
 
   remove(checksum: number): void {
     this.count--;
+    this.removedCount++;
     this.stored = (this.stored - checksum + checksumsModulus) % checksumsModulus;
   }
 }
 
-export function addRecordChecksums(backend: Backend): void {
+export function addRecordChecksums(backend: Backend & Pick<MemoryBackend, "removedEarlier">): void {
   const { scanRecords, deleteRecord, finishInstall } = backend;
   let totals = new Totals();
   const currentTotals = (): Totals => {
@@ -38,7 +39,15 @@ export function addRecordChecksums(backend: Backend): void {
   backend.scanRecords = (position, limits, visitor) =>
     scanRecords.call(backend, position, limits, {
       visit: (main, sub, tombstone, bytes, start, end) =>
-        visitor.visit(main, sub, tombstone, bytes, start, end, checksumOf(main, sub, bytes.subarray(start, end))),
+        visitor.visit(
+          main,
+          sub,
+          tombstone,
+          bytes,
+          start,
+          end,
+          recordChecksum(main, sub, tombstone, bytes.subarray(start, end)),
+        ),
       get hasEnough() {
         return visitor.hasEnough === true;
       },
@@ -46,7 +55,7 @@ export function addRecordChecksums(backend: Backend): void {
   backend.deleteRecord = (main, sub, tombstone) => {
     const view = emptyRecordView();
     backend.readRecord(main, sub, tombstone, view);
-    currentTotals().remove(checksumOf(main, sub, view.bytes.subarray(view.start, view.end)));
+    currentTotals().remove(recordChecksum(main, sub, tombstone, view.bytes.subarray(view.start, view.end)));
     deleteRecord.call(backend, main, sub, tombstone);
   };
   backend.finishInstall = (fresh, adopt) =>
@@ -58,5 +67,10 @@ export function addRecordChecksums(backend: Backend): void {
   backend.recordsDigest = () => {
     const { count, stored } = currentTotals();
     return { count, sum: stored };
+  };
+  backend.writtenDigest = () => {
+    const { count, removedCount, written } = currentTotals();
+    const earlier = backend.removedEarlier;
+    return { count: count + removedCount + earlier.count, sum: (written + earlier.sum) % checksumsModulus };
   };
 }

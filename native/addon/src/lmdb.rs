@@ -22,6 +22,14 @@ pub fn find_lmdb_error(path: String) -> Option<String> {
         .map(|error| error.to_string())
 }
 
+/// Like `find_lmdb_error`, but does not read the records.
+#[napi]
+pub fn find_lmdb_error_outside_records(path: String) -> Option<String> {
+    lmdb::verify_without_records(Path::new(&path))
+        .err()
+        .map(|error| error.to_string())
+}
+
 /// Index and term of the last Raft entry applied to an LMDB file.
 #[napi(object)]
 pub struct LmdbPosition {

@@ -1,14 +1,14 @@
-//! N-API bindings for reading records directly from the LMDB file: large ranges, HashKV and prefetching
-//! (`etcd_core::lmdb::reads`).
+//! N-API bindings for reading records directly from the LMDB file: large ranges, HashKV, verification and
+//! prefetching (`etcd_core::lmdb::reads`).
 
 use crate::bbolt::BboltTree;
 use etcd_core::lmdb::reads::{
     self, FramedBuffer, FramingRead, HashKvRead, HashRules, KeptRevisionSet, RangeResponse,
-    RecordRefs, Slice, SortOrder,
+    RecordRefs, Slice, SortOrder, Summaries, Verification,
 };
 use etcd_core::lmdb::{self, Records};
 use etcd_core::queue::mailbox::Mailbox;
-use napi::bindgen_prelude::{Error, Result, Uint8Array, Uint8ArraySlice};
+use napi::bindgen_prelude::{Error, Float64ArraySlice, Result, Uint8Array, Uint8ArraySlice};
 use napi_derive::napi;
 use std::mem;
 use std::path::Path;
@@ -23,10 +23,10 @@ pub struct RecordFile {
 #[napi]
 impl RecordFile {
     #[napi(factory)]
-    pub fn open(path: String, reads_ahead: bool) -> Result<RecordFile> {
+    pub fn open(path: String, cache_bytes: f64) -> Result<RecordFile> {
         match lmdb::RecordFile::open(Path::new(&path)) {
             Ok(mut file) => {
-                file.reads_ahead = reads_ahead;
+                file.cache_bytes = cache_bytes as usize;
                 Ok(RecordFile { file: Some(file) })
             }
             Err(error) => Err(Error::from_reason(format!("open {path}: {error}"))),
@@ -289,6 +289,70 @@ impl FramedRecords {
 
     fn lock(&self) -> MutexGuard<'_, FramedBuffer> {
         self.framed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The first revision that a verification reads, and its limits.
+#[napi(object)]
+pub struct VerificationBounds {
+    pub main: f64,
+    pub sub: f64,
+    pub records: f64,
+    pub bytes: f64,
+}
+
+/// Verifies records on a reader thread, one run of them at a time.
+#[napi]
+#[derive(Default)]
+pub struct RecordVerifier {
+    summaries: Arc<Mutex<Summaries>>,
+}
+
+#[napi]
+impl RecordVerifier {
+    #[napi(constructor)]
+    pub fn new() -> RecordVerifier {
+        RecordVerifier::default()
+    }
+
+    /// Starts a verification. Completion is reported to `mailbox`, tagged with `number`.
+    #[napi]
+    pub fn read(
+        &self,
+        state: &RecordSnapshot,
+        bounds: VerificationBounds,
+        number: u32,
+        mailbox: u32,
+    ) -> Result<()> {
+        let Some(records) = state.records.clone() else {
+            return Err(Error::from_reason("record view was released"));
+        };
+        let verification = Verification {
+            records,
+            from: (bounds.main as u64, bounds.sub as u64),
+            records_max: bounds.records as usize,
+            bytes_max: bounds.bytes as usize,
+            output: self.summaries.clone(),
+        };
+        reads::submit(Box::new(verification), number, find_mailbox(mailbox)?);
+        Ok(())
+    }
+
+    /// Copies the summaries of the completed verification to `into`, and returns the count of numbers. Throws if it found
+    /// corruption.
+    #[napi]
+    pub fn copy_into(&self, mut into: Float64ArraySlice<'_>) -> Result<u32> {
+        let summaries = self
+            .summaries
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(error) = &summaries.error {
+            return Err(Error::from_reason(error));
+        }
+        // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
+        let into = unsafe { into.as_mut() };
+        into[..summaries.numbers.len()].copy_from_slice(&summaries.numbers);
+        Ok(summaries.numbers.len() as u32)
     }
 }
 

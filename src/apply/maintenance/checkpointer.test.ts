@@ -9,7 +9,7 @@ import { SeededPrng, silentLogger } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { crc32c } from "../../platform/native/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
-import { CompactionStep, type MvccStoreOptions } from "../../storage/mvcc/index.js";
+import type { MvccStoreOptions } from "../../storage/mvcc/index.js";
 import { DiskCheckpointFile } from "./checkpoint-file.js";
 import { Checkpointer } from "./checkpointer.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./open-store.js";
@@ -32,6 +32,7 @@ interface MemberOptions {
   readonly dbPath: string;
   readonly prng: SeededPrng;
   readonly pauseMsMin: number;
+  readonly largeBytes: number;
 }
 
 /** A store in a directory, with a generator of random entries. */
@@ -52,12 +53,16 @@ class Member {
   #index: number;
   readonly #timers: { at: number; run: () => void }[] = [];
 
-  static async start(dbPath: string, prng: SeededPrng, pauseMsMin = 0): Promise<Member> {
+  static async start(dbPath: string, prng: SeededPrng, pauseMsMin = 0, largeBytes = Infinity): Promise<Member> {
     const backend = openBackend(dbPath);
-    return new Member({ dbPath, prng, pauseMsMin }, backend, await open(backend, dbPath));
+    return new Member({ dbPath, prng, pauseMsMin, largeBytes }, backend, await open(backend, dbPath));
   }
 
-  private constructor({ dbPath, prng, pauseMsMin }: MemberOptions, backend: LmdbBackend, opened: OpenedStore) {
+  private constructor(
+    { dbPath, prng, pauseMsMin, largeBytes }: MemberOptions,
+    backend: LmdbBackend,
+    opened: OpenedStore,
+  ) {
     this.dbPath = dbPath;
     this.prng = prng;
     this.backend = backend;
@@ -72,6 +77,7 @@ class Member {
       recordsMin: 1,
       revisionsMin: 1,
       pauseMsMin,
+      largeBytes,
       after: (milliseconds: number, run: () => void) => void this.#timers.push({ at: this.now + milliseconds, run }),
       isBusy: () => this.#finishRevoke !== null,
       yield: () => this.#yield(),
@@ -175,8 +181,14 @@ class Member {
     const compaction = store.beginCompaction();
     if (compaction === undefined || steps === 0) return;
     while (compaction.stepIndex());
+    await this.checkpointer.beforeRemoval(compaction.scheduled.revision);
     await this.backend.flush();
-    for (let step = 1; compaction.stepRecords(10) !== CompactionStep.Done; step++) if (step >= steps) return;
+    for (let step = 1, position = { main: 0, sub: 0 }; position.main <= compaction.scheduled.revision; step++) {
+      const records = await this.backend.verifyRecords(position, { records: 10, bytes: 1 << 20 });
+      if (records.length === 0) break;
+      for (const record of records) compaction.visit(record);
+      if (step >= steps) return;
+    }
     store.endCompaction(compaction);
   }
 
@@ -229,19 +241,42 @@ test("any checkpoint paired with a database from any other time yields the state
   assert.ok(used >= 2, `only ${used} checkpoints were usable`);
 });
 
-test("a checkpoint is not used once a compaction has removed its records", async (t) => {
+test("a checkpoint is used after compactions, but not once a compaction has removed newer records", async (t) => {
   const dir = temporaryDirOf(t);
-  const member = await Member.start(join(dir, "member"), new SeededPrng(seed));
-  member.putKeys(10);
-  member.putKeys(10);
-  await member.checkpointer.end();
-  await member.copyTo(join(dir, "before"));
+  let member = await Member.start(join(dir, "member"), new SeededPrng(seed));
+  member.onYield = () => {};
+  for (const name of ["first", "second"]) {
+    member.apply(100);
+    member.putKeys(10);
+    member.putKeys(10);
+    await member.checkpointer.end();
+    const { currentRevision } = member.opened.store;
+    member.putKeys(10);
+    member.putKeys(10);
+    await member.compact(Infinity, 2);
+    await member.backend.close();
+    member = await Member.start(member.dbPath, member.prng);
+    member.onYield = () => {};
+    assert.equal(member.opened.checkpointRevision, currentRevision, `after the ${name} compaction`);
+  }
   await member.compact(Infinity, 0);
-  await member.copyTo(join(dir, "after"));
   await member.backend.close();
-  for (const name of ["before", "after"]) {
-    const backend = openBackend(join(dir, name));
-    assert.equal((await open(backend, join(dir, name))).checkpointRevision > 0, name === "before");
+  member = await Member.start(member.dbPath, member.prng);
+  assert.equal(member.opened.checkpointRevision, 0);
+  await member.backend.close();
+});
+
+test("a large store has a usable checkpoint at every step of a compaction", async (t) => {
+  const dir = temporaryDirOf(t);
+  for (const steps of [1, 3, Infinity]) {
+    const member = await Member.start(join(dir, `${steps}`), new SeededPrng(seed), 60_000, 1);
+    member.onYield = () => {};
+    for (let i = 0; i < 5; i++) member.putKeys(10);
+    await member.compact(steps, 0);
+    member.checkpointer.stop();
+    await member.backend.close();
+    const { backend, opened } = await Member.start(member.dbPath, member.prng);
+    assert.equal(opened.checkpointRevision, 6);
     await backend.close();
   }
 });
@@ -284,7 +319,7 @@ test("a key that is attached during a checkpoint, then deleted and compacted, st
   await member.compact(Infinity, 0);
   await member.backend.close();
   const { backend, opened } = await Member.start(member.dbPath, member.prng);
-  assert.deepEqual([opened.checkpointRevision, opened.leases.keyCountOf(9, 0)], [2, 3]);
+  assert.deepEqual([opened.checkpointRevision, opened.leases.keyCountOf(9, 0)], [0, 3]);
   await backend.close();
 });
 

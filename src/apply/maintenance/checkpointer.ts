@@ -1,11 +1,12 @@
 /**
  * Writes checkpoints of the key index, so that startup does not have to read all records. A checkpoint is written at
  * shutdown, periodically, and when requests stop, if enough has changed. Only compaction is blocked during the write.
+ * A large store also gets one before a compaction that would invalidate the last, so that it always has a usable one.
  *
  * Thread: apply.
  */
 import type { Clock, Logger } from "../../platform/base/index.js";
-import type { Backend } from "../../storage/backend/index.js";
+import { largeDatabaseBytes, type Backend } from "../../storage/backend/index.js";
 import {
   CheckpointWriter,
   type CheckpointFile,
@@ -38,11 +39,10 @@ export interface CheckpointLimits {
    * at startup is just as fast.
    */
   readonly recordsMin: number;
-  /**
-   * Minimum number of revisions since the last key index checkpoint. Ignored after a compaction, which invalidates the
-   * checkpoint.
-   */
+  /** Minimum number of revisions since the last key index checkpoint, unless that is no longer usable. */
   readonly revisionsMin: number;
+  /** Size of the store, and of the writes since the last key index checkpoint, at which neither minimum applies. */
+  readonly largeBytes?: number;
   /** Minimum time between two key index checkpoints, unless the member is idle. */
   readonly pauseMsMin: number;
 }
@@ -68,9 +68,12 @@ interface CheckpointerOptions extends CheckpointLimits {
 
 export class Checkpointer {
   readonly #options: CheckpointerOptions;
-  /** Revision and compact revision of the key index checkpoint on disk. */
+  readonly #largeBytes: number;
+  /** Revision of the key index checkpoint on disk, and the store's epoch at the time. The latter is NaN if there is none. */
   #revision: number;
-  #compactRevision: number;
+  #epoch: number;
+  /** Bytes flushed since that checkpoint began. */
+  #flushedBytes = 0;
   /** Earliest start of the next checkpoint under load, and on an idle member. */
   #notBefore: number;
   #idleNotBefore = 0;
@@ -85,12 +88,14 @@ export class Checkpointer {
   constructor(options: CheckpointerOptions, loaded: number) {
     this.#options = options;
     this.#revision = loaded;
-    this.#compactRevision = loaded > 0 ? options.store.compactRevision : Number.NaN;
+    this.#epoch = loaded > 0 ? options.store.epoch : Number.NaN;
+    this.#largeBytes = options.largeBytes ?? largeDatabaseBytes;
     this.#notBefore = options.clock.now() + options.pauseMsMin;
   }
 
   /** Called when the backend has flushed. */
-  committed(): void {
+  committed(bytes = 0): void {
+    this.#flushedBytes += bytes;
     this.markActive();
     this.#schedule();
   }
@@ -98,6 +103,12 @@ export class Checkpointer {
   /** Records that the member is not idle. It is called for each batch of requests, so it does not read the clock. */
   markActive(): void {
     this.#wasActive = true;
+  }
+
+  /** Called before a compaction removes records up to `revision`. Resolves when it may. */
+  async beforeRemoval(revision: number): Promise<void> {
+    await this.#writing;
+    if (!this.#isEnding && this.#isLarge && !this.#survives(revision)) await this.#start();
   }
 
   /** Abandons the checkpoint in progress, and schedules no further ones. */
@@ -118,7 +129,7 @@ export class Checkpointer {
   /** Starts a checkpoint if enough has changed, or sets a timer if it is too early for one. */
   #schedule(): void {
     const { after, backend, clock, store } = this.#options;
-    // A pending compaction would invalidate the key index checkpoint immediately.
+    // The key index is not stable during a compaction, which would also have to wait for the checkpoint.
     if (this.#writing !== null || this.#isEnding || store.pendingCompactions.length > 0 || !this.#isDue) return;
     if (this.#wasActive) this.#idleNotBefore = Math.max(this.#idleNotBefore, clock.now() + idleMs);
     this.#wasActive = false;
@@ -126,10 +137,7 @@ export class Checkpointer {
     if (waitMs <= 0) {
       // With unflushed writes, the member is not idle, and another flush will follow.
       if (clock.now() < this.#notBefore && backend.overlayBytes > 0) return;
-      this.#writing = this.#write().finally(() => {
-        this.#writing = null;
-        this.#schedule();
-      });
+      void this.#start();
     } else if (!this.#hasTimer) {
       this.#hasTimer = true;
       after?.(waitMs, () => {
@@ -139,11 +147,28 @@ export class Checkpointer {
     }
   }
 
+  #start(): Promise<void> {
+    return (this.#writing = this.#write().finally(() => {
+      this.#writing = null;
+      this.#schedule();
+    }));
+  }
+
   get #isDue(): boolean {
     const { store, recordsMin, revisionsMin } = this.#options;
     const { currentRevision, compactRevision, liveKeys } = store;
-    if (Math.max(liveKeys, currentRevision - compactRevision) < recordsMin) return false;
-    return compactRevision !== this.#compactRevision || currentRevision - this.#revision >= revisionsMin;
+    if (Math.max(liveKeys, currentRevision - compactRevision) < recordsMin && !this.#isLarge) return false;
+    const isOld = currentRevision - this.#revision >= revisionsMin || this.#flushedBytes >= this.#largeBytes;
+    return isOld || !this.#survives(compactRevision);
+  }
+
+  get #isLarge(): boolean {
+    return this.#options.backend.sizes().inUse >= this.#largeBytes;
+  }
+
+  /** Returns whether there is a checkpoint that is usable after a compaction at this revision. */
+  #survives(compactRevision: number): boolean {
+    return this.#epoch === this.#options.store.epoch && compactRevision <= this.#revision;
   }
 
   async #write(): Promise<void> {
@@ -166,8 +191,9 @@ export class Checkpointer {
     const { store, backend, file, crc32c, clock, logger } = this.#options;
     if (!(await file.hasSpaceFor(store.indexBytes))) throw new Error("not enough disk space");
     await this.#waitForEntryEnd();
-    const { currentRevision: revision, compactRevision, epoch } = store;
-    const records = backend.recordsDigest!();
+    const { currentRevision: revision, epoch } = store;
+    const flushedBytes = this.#flushedBytes;
+    const records = backend.writtenDigest!();
     const writer = await CheckpointWriter.begin(file, crc32c);
     const isObsolete = (): boolean => store.epoch !== epoch || (this.#isEnding && this.#writing !== null);
     try {
@@ -195,7 +221,8 @@ export class Checkpointer {
       throw error;
     }
     this.#revision = revision;
-    this.#compactRevision = compactRevision;
+    this.#epoch = epoch;
+    this.#flushedBytes -= flushedBytes;
     logger.debug("wrote a checkpoint of the key index", { revision, bytes: writer.bytes });
   }
 

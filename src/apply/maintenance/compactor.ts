@@ -5,6 +5,9 @@
  * After each batch of --compaction-batch-limit records, it sleeps for --compaction-sleep-interval and waits until the
  * batch is on disk. Neither this thread nor LMDB's writer therefore has more than one batch at a time.
  *
+ * A check of all records (`record-check.ts`) uses the same scan. It becomes part of the next compaction, if there is one,
+ * so that no record disappears before the check has seen it, and frequent compactions cannot starve it.
+ *
  * No time slice runs while an entry is partly applied (a long delete), because the removals are not part of any entry's
  * effects.
  */
@@ -12,14 +15,17 @@ import { bytesText, type Clock, durationText, type Logger } from "../../platform
 import { ErrCompacted, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import type { Backend } from "../../storage/backend/index.js";
-import { CompactionStep, type Compaction, type KeyValueHash, type MvccStore } from "../../storage/mvcc/index.js";
+import type { Compaction, KeyValueHash, MvccStore } from "../../storage/mvcc/index.js";
 import type { ApplyMetrics } from "../requests/metrics.js";
 import { headerBytesMax, type HeaderWriter, noCall } from "../requests/response.js";
 import { CompactionFields } from "../../proto/index.js";
 import { revisionError } from "../requests/errors.js";
+import { RecordCheck } from "./record-check.js";
 
 const defaultBatchLimit = 1000;
 const defaultSleepMs = 10;
+/** Limits on the records that are read at once. They bound a time slice, and the disk reads ahead of a WAL sync. */
+const slice = { records: 500, bytes: 1 << 20 };
 
 export interface CompactorOptions {
   readonly store: MvccStore;
@@ -37,6 +43,8 @@ export interface CompactorOptions {
   readonly isBusy: () => boolean;
   /** Returns the first revision that watchers still have to read, or Infinity if there is none. */
   readonly firstUnread: () => number;
+  /** Awaited once the key index is compacted, before any record up to `revision` is removed. */
+  readonly beforeRemoval?: (revision: number) => Promise<void> | undefined;
   /** Schedules an iteration of the apply loop to send a response. */
   readonly wake: () => void;
   readonly clock: Clock;
@@ -60,6 +68,10 @@ export class Compactor {
   readonly #fields = new CompactionFields();
   #waiting: WaitingCall[] = [];
   #running = false;
+  /** Set while a check of all records is wanted. Called when it has succeeded. */
+  #onChecked: (() => void) | null = null;
+  /** True while that check runs without a compaction. */
+  #isOnlyChecking = false;
   #stopped = false;
   /** Incremented when a snapshot replaces the store. Work started in an earlier epoch is abandoned. */
   #epoch = 0;
@@ -99,12 +111,21 @@ export class Compactor {
 
   /** Whether a compaction has yet to finish, or to be flushed. */
   get isRunning(): boolean {
-    return this.#running;
+    return this.#running && (!this.#isOnlyChecking || this.#options.store.pendingCompactions.length > 0);
   }
 
-  /** Starts running the pending compactions, unless they are already running. */
+  /** Resolves when all records have been verified. Corruption is fatal. Only one call may be pending. */
+  checkRecords(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onChecked = resolve;
+      this.#start();
+    });
+  }
+
+  /** Starts running the pending compactions and check, unless they are already running. */
   #start(): void {
-    if (this.#running || this.#stopped || this.#options.store.pendingCompactions.length === 0) return;
+    if (this.#running || this.#stopped) return;
+    if (this.#options.store.pendingCompactions.length === 0 && this.#onChecked === null) return;
     this.#running = true;
     this.#run().catch((error: unknown) => this.#options.fatal(error));
   }
@@ -122,7 +143,7 @@ export class Compactor {
    */
   restored(): void {
     this.#epoch++;
-    this.#running = false;
+    this.#running = this.#isOnlyChecking = false;
     this.#unflushedRevision = Infinity;
     this.#respondToWaiting();
     this.resume();
@@ -158,8 +179,9 @@ export class Compactor {
     await this.#waitForTurn(epoch);
     while (this.#mayRun(epoch)) {
       const compaction = store.beginCompaction();
-      if (compaction === undefined) break;
-      await this.#compact(compaction, epoch);
+      if (compaction !== undefined) await this.#compact(compaction, epoch);
+      else if (this.#onChecked !== null) await this.#onlyCheck(epoch);
+      else break;
     }
     if (epoch === this.#epoch) this.#running = false;
   }
@@ -184,10 +206,9 @@ export class Compactor {
     const { backend, clock, firstUnread, metrics, store } = this.#options;
     while (firstUnread() <= compaction.scheduled.revision) if (!(await this.#waitForTurn(epoch))) return;
     if (!(await this.#compactIndex(compaction, epoch))) return;
+    await this.#options.beforeRemoval?.(compaction.scheduled.revision);
     const startedAt = clock.now();
-    // Make the scheduled revision, and all records that will be removed, durable before removing anything.
-    await backend.flush();
-    if (!(await this.#removeRecords(compaction, epoch))) return;
+    if (!(await this.#scan(compaction, epoch))) return;
     const hash = store.endCompaction(compaction);
     this.#unflushedRevision = hash.revision;
     await backend.flush();
@@ -214,20 +235,54 @@ export class Compactor {
     return true;
   }
 
-  async #removeRecords(compaction: Compaction, epoch: number): Promise<boolean> {
-    const { backend, clock, metrics, sleep } = this.#options;
-    let milliseconds = 0;
+  /** Checks the records, unless a compaction is scheduled before that has finished. */
+  async #onlyCheck(epoch: number): Promise<void> {
+    this.#isOnlyChecking = true;
+    await this.#scan(null, epoch);
+    if (epoch === this.#epoch) this.#isOnlyChecking = false;
+  }
+
+  /** Passes the records to the compaction, and to a check if one is wanted. Returns false if the scan was abandoned. */
+  async #scan(compaction: Compaction | null, epoch: number): Promise<boolean> {
+    const { backend, clock, metrics, sleep, store } = this.#options;
+    if (this.#onChecked !== null) await this.#waitForTurn(epoch);
+    if (!this.#mayRun(epoch)) return false;
+    const check = this.#onChecked === null ? null : new RecordCheck(backend, store.currentRevision);
+    const lastRevision = check?.revision ?? compaction!.scheduled.revision;
+    // Make the scheduled revision, and all records that will be removed, durable before removing anything.
+    await backend.flush();
+    const position = { main: 0, sub: 0 };
+    const batch = { records: 0, milliseconds: 0 };
+    let flushedRemovals = 0;
     for (;;) {
+      if (!this.#mayRun(epoch) || (compaction === null && store.pendingCompactions.length > 0)) return false;
+      const limits = { ...slice, records: Math.min(slice.records, this.#batchLimit - batch.records) };
+      const records = await backend.verifyRecords(position, limits);
       if (!(await this.#waitForTurn(epoch))) return false;
       const startedAt = clock.now();
-      const step = compaction.stepRecords(this.#batchLimit);
-      milliseconds += clock.now() - startedAt;
-      if (step === CompactionStep.More) continue;
-      metrics.compactionPaused(milliseconds);
-      milliseconds = 0;
-      if (step === CompactionStep.Done) return true;
-      await Promise.all([backend.flush(), sleep(this.#sleepMs)]);
+      for (const record of records) {
+        compaction?.visit(record);
+        check?.visit(record);
+      }
+      batch.milliseconds += clock.now() - startedAt;
+      batch.records += records.length;
+      const isDone = records.length === 0 || position.main > lastRevision;
+      if (!isDone && batch.records < this.#batchLimit) continue;
+      if (compaction !== null) metrics.compactionPaused(batch.milliseconds);
+      if (isDone) break;
+      batch.records = batch.milliseconds = 0;
+      const removals = compaction?.removed ?? 0;
+      await Promise.all([removals > flushedRemovals ? backend.flush() : undefined, sleep(this.#sleepMs)]);
+      flushedRemovals = removals;
     }
+    if (check !== null) this.#endCheck(check);
+    return true;
+  }
+
+  #endCheck(check: RecordCheck): void {
+    check.finish();
+    this.#onChecked!();
+    this.#onChecked = null;
   }
 
   #respondToWaiting(): void {

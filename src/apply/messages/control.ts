@@ -55,6 +55,8 @@ export interface ApplyInit {
   /** --compaction-batch-limit and --compaction-sleep-interval. etcd's defaults apply if 0 or unset. */
   compactionBatchLimit?: number;
   compactionSleepMs?: number;
+  /** --backend-check-interval. If unset, all records are verified when the backend is opened, and not again. */
+  backendCheckIntervalMs?: number;
   /** Shared memory in which the store's revision is published, for responses that the main thread writes. */
   revisionCell?: BigInt64Array;
   /** Shared memory of the `AlarmBoard`, which health checks read. */

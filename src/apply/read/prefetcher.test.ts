@@ -1,4 +1,4 @@
-/** Tests gets of records that are not in the page cache. */
+/** Tests reads of records that are not in the page cache. */
 import assert from "node:assert/strict";
 import { closeSync, openSync, readFileSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -9,7 +9,13 @@ import { SeededPrng } from "../../platform/base/index.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { ErrCompacted } from "../../proto/errors/index.js";
 import { majorPageFaults, writeThrough } from "../../platform/native/index.js";
-import { decodeRangeResponse, encodeRangeRequest, encodeTxnRequest, type RangeRequestInit } from "../../proto/index.js";
+import {
+  decodeRangeResponse,
+  encodeRangeRequest,
+  encodeTxnRequest,
+  rangeOp,
+  type RangeRequestInit,
+} from "../../proto/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
 import { concat, methods, Harness } from "../harness.test-support.js";
@@ -101,6 +107,21 @@ test("a deferred get sees the store as of when it is served, and does not block 
   assert.equal(compacted!.text, ErrCompacted.message);
 });
 
+test("small ranges and read-only transactions are deferred too, but not large ranges", async (t) => {
+  let waits = 0;
+  const [harness] = await openHarness(t, 200, () => waits);
+  waits++;
+  sendRanges(harness, [{ key: keyOf(0) }]);
+  const range = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
+  sendRanges(harness, [range]);
+  assert.equal(harness.calls.prefetcher.pending, 0);
+  await laterReplies(harness);
+  assert.deepEqual(sendRanges(harness, [{ ...range, limit: 20 }]), []);
+  harness.accept(callRecord(2, txnMethod!, encodeTxnRequest({ success: [rangeOp({ key: keyOf(5) })] })));
+  assert.equal(harness.calls.prefetcher.pending, 21);
+  assert.equal((await laterReplies(harness)).length, 2);
+});
+
 test("stops deferring gets after a run of page cache hits", async (t) => {
   let waits = 0;
   const [harness] = await openHarness(t, 2, () => waits);
@@ -167,7 +188,10 @@ test("a prefetch completes whatever the file contains, since LMDB may be writing
 test("a turn ends early when its reads wait for the disk, so that its responses are sent", async (t) => {
   let [waits, step] = [0, 0];
   const [harness] = await openHarness(t, 2, () => (waits += step));
-  const txn = encodeTxnRequest({ success: [{ request: { case: "requestRange", value: { key: keyOf(1) } } }] });
+  // A nested transaction is not prefetched.
+  const txn = encodeTxnRequest({
+    success: [{ request: { case: "requestTxn", value: { success: [rangeOp({ key: keyOf(1) })] } } }],
+  });
   const inOneTurn = (): number => {
     harness.calls.beginTurn();
     harness.accept(concat(Array.from({ length: 100 }, (_, i) => callRecord(i + 1, txnMethod!, txn))));

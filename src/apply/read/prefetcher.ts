@@ -1,42 +1,56 @@
 /**
- * Keeps gets from blocking the apply thread on disk reads, which would run serially and delay all other work. Once a
- * read has caused a major page fault, native threads prefetch the records of later gets into the page cache, several at
- * a time. Each get is then served normally. Prefetching stops after a run of page cache hits.
+ * Keeps requests from blocking the apply thread on disk reads, which would run serially and delay all other work. Once
+ * the thread has had a major page fault, native threads load the records that later reads and entries need into the page
+ * cache, several at a time. Each request is then served normally. Prefetching stops after a run of page cache hits.
  *
- * Limit: at most `prefetchesMax` prefetches are in flight. Further gets are read directly.
+ * Limit: at most `prefetchesMax` prefetches are in flight. Further records are read directly.
  */
-import type { RangeFields } from "../../proto/index.js";
+import { EntryType } from "../../platform/base/index.js";
+import { OpKind, RaftRequestFields, RequestField } from "../../proto/index.js";
 import type { Backend } from "../../storage/backend/index.js";
-import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
+import type { MvccStore } from "../../storage/mvcc/index.js";
+import { noWaiterCallId, type ApplyMessageReader } from "../messages/messages.js";
+import { noCall } from "../requests/response.js";
+import { RecordsToRead, type PreviousValueWatchers } from "./records-to-read.js";
 
 const prefetchesMax = 4096;
 /**
  * Stop prefetching after this many consecutive page cache hits. A prefetch costs the apply thread about an eighth of a
- * read from a fast disk.
+ * read from a fast disk, but a fault delays every request, so even a miss rate of one percent keeps it on.
  */
-const hitsMax = 8;
+const hitsMax = 256;
 /**
  * The page fault counter is checked only after reads slower than this. No disk is faster, and few cached reads are
  * slower.
  */
 export const diskMsMin = 0.02;
 
+const opKindOfField: Readonly<Record<number, OpKind>> = {
+  [RequestField.Put]: OpKind.Put,
+  [RequestField.DeleteRange]: OpKind.DeleteRange,
+  [RequestField.Txn]: OpKind.Txn,
+};
+
 export interface PrefetcherOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
+  readonly watches: PreviousValueWatchers;
   /** Returns the number of major page faults on this thread. If omitted, nothing is prefetched. */
   readonly majorPageFaults?: (() => number) | undefined;
 }
 
 export class Prefetcher {
   readonly #options: PrefetcherOptions;
+  readonly #records: RecordsToRead;
+  readonly #request = new RaftRequestFields();
   #majorPageFaults: number;
-  /** Number of consecutive prefetches that hit the page cache. */
+  /** Number of consecutive prefetches that hit the page cache, or that had nothing to load. */
   #hits = hitsMax;
   #pending = 0;
 
   constructor(options: PrefetcherOptions) {
     this.#options = options;
+    this.#records = new RecordsToRead(options.store, options.watches);
     this.#majorPageFaults = options.majorPageFaults?.() ?? 0;
   }
 
@@ -48,10 +62,7 @@ export class Prefetcher {
     return this.#hits < hitsMax && this.#pending < prefetchesMax;
   }
 
-  /**
-   * Returns true, and turns prefetching on, if this thread had a major page fault since the last check. Call after a
-   * read that took longer than `diskMsMin`.
-   */
+  /** Returns true, and turns prefetching on, if this thread had a major page fault since the last check. */
   detectPageFault(): boolean {
     const before = this.#majorPageFaults;
     this.#majorPageFaults = this.#options.majorPageFaults?.() ?? 0;
@@ -61,22 +72,48 @@ export class Prefetcher {
   }
 
   /**
-   * Starts prefetching the record of a single-key Range from disk. Returns false if the request is any other kind of
-   * range, or its record is not in the database file.
+   * Starts prefetching the records of the Range or Txn in `bytes[start, end)`. Returns false, and never calls `onFetched`,
+   * if it needs none from the database file.
    */
-  begin(range: RangeFields, onFetched: () => void): boolean {
-    const { store, backend } = this.#options;
-    const { bytes, keyStart, keyEnd, revision } = range;
-    if (!range.singleKey || range.countOnly || range.keysOnly) return false;
-    if (store.checkRevision(revision) !== RevisionStatus.Ok) return false;
-    if (!store.findKey(bytes, keyStart, keyEnd, revision)) return false;
-    const isStarted = backend.prefetchRecord?.(store.foundModRevision, store.foundModSub, (hasWaited) => {
+  beginRead(kind: OpKind, bytes: Uint8Array, start: number, end: number, onFetched: () => void): boolean {
+    this.#records.clear();
+    this.#records.add(kind, bytes, start, end, true);
+    return this.#fetch(onFetched);
+  }
+
+  /** Like `beginRead`, for all entries of an ENTRIES message. */
+  beginEntries(message: ApplyMessageReader, onFetched: () => void): boolean {
+    const request = this.#request;
+    this.#records.clear();
+    try {
+      for (let i = 0; i < message.count && this.#records.revisions.length < prefetchesMax; i++) {
+        if (message.entryType(i) !== EntryType.Normal) continue;
+        request.read(message.bytes, message.entryStart(i), message.entryEnd(i));
+        const responds = message.callId(i) !== noCall && message.callId(i) !== noWaiterCallId;
+        const kind = opKindOfField[request.field] ?? OpKind.None;
+        this.#records.add(kind, message.bytes, request.start, request.end, responds);
+      }
+    } catch {
+      // The applier reports a malformed entry, after it has applied those before it.
+    }
+    return this.#fetch(onFetched);
+  }
+
+  #fetch(onFetched: () => void): boolean {
+    const { backend } = this.#options;
+    const { revisions } = this.#records;
+    let remaining = 0;
+    const fetched = (hasWaited: boolean): void => {
       this.#pending--;
       this.#hits = hasWaited ? 0 : this.#hits + 1;
-      onFetched();
-    });
-    if (isStarted !== true) return false;
-    this.#pending++;
-    return true;
+      if (--remaining === 0) onFetched();
+    };
+    for (let at = 0; at < revisions.length && this.#pending < prefetchesMax; at += 2) {
+      if (backend.prefetchRecord?.(revisions[at]!, revisions[at + 1]!, fetched) !== true) continue;
+      this.#pending++;
+      remaining++;
+    }
+    if (remaining === 0) this.#hits++;
+    return remaining > 0;
   }
 }

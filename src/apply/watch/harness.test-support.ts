@@ -15,8 +15,8 @@ import {
   type WatchRequestInit,
   type WatchResponse,
 } from "../../proto/index.js";
-import { MemoryBackend, type Backend } from "../../storage/backend/index.js";
-import { CompactionStep, MvccStore, RevisionStatus, type Compaction } from "../../storage/mvcc/index.js";
+import { MemoryBackend, type Backend, summarizeRecords } from "../../storage/backend/index.js";
+import { MvccStore, RevisionStatus, type Compaction } from "../../storage/mvcc/index.js";
 import { Authorizer } from "../requests/authorizer.js";
 import { HeaderWriter } from "../requests/response.js";
 import type { LongLimits } from "./long-response.js";
@@ -166,7 +166,8 @@ export class WatchHarness {
   #compactPhysically(): Compaction {
     const compaction = this.store.beginCompaction()!;
     while (compaction.stepIndex());
-    while (compaction.stepRecords(1000) !== CompactionStep.Done);
+    const all = { records: Infinity, bytes: Infinity };
+    for (const record of summarizeRecords(this.backend, { main: 0, sub: 0 }, all)) compaction.visit(record);
     return compaction;
   }
 

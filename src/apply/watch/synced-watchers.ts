@@ -78,6 +78,15 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     );
   }
 
+  /** Returns whether a synced watcher of this key has asked for previous values. */
+  wantsPrevious(bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
+    let isWanted = false;
+    this.#index.match(bytes, keyStart, keyEnd, {
+      matched: (watcher) => void (isWanted ||= this.#watchers.prevKv(watcher)),
+    });
+    return isWanted;
+  }
+
   beginTurn(): void {
     this.#turn = { deliveries: 0, bytes: 0 };
   }

@@ -158,6 +158,11 @@ export class Watches {
     return this.#catchUps.firstUnread;
   }
 
+  /** See `SyncedWatchers.wantsPrevious`. */
+  wantsPrevious(bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
+    return this.#synced.wantsPrevious(bytes, keyStart, keyEnd);
+  }
+
   beginTurn(): void {
     this.#synced.beginTurn();
   }

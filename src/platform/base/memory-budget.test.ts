@@ -15,7 +15,7 @@ test("without a limit, every size has its full value", () => {
     heapBytesMax: Infinity,
     garbageBytesMax: Infinity,
     reusedBytesMax: 4 * mib,
-    allowsReadAhead: true,
+    cacheBytes: Infinity,
   });
   assert.equal(bufferBytes(64 * mib), 64 * mib);
 });

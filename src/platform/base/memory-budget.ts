@@ -43,8 +43,8 @@ export class MemoryBudget {
   readonly garbageBytesMax: number;
   /** Maximum size of a scratch buffer that is kept for reuse. It exceeds the default limit on a request. */
   readonly reusedBytesMax: number;
-  /** Whether ranges may use the kernel's read-ahead. In a small page cache, it evicts more than it loads usefully. */
-  readonly allowsReadAhead: boolean;
+  /** Size of the page cache on which read-ahead may count. In a small one, it evicts more than it loads usefully. */
+  readonly cacheBytes: number;
 
   constructor(limitBytes: number) {
     const usableBytes = Math.max(limitBytes, memoryLimitBytesMin);
@@ -59,7 +59,7 @@ export class MemoryBudget {
     this.heapBytesMax = this.bufferShare < 1 ? usableBytes / 2 : Infinity;
     this.garbageBytesMax = isSmall ? usableBytes / 16 : Infinity;
     this.reusedBytesMax = (isSmall ? 2 : 4) * mib;
-    this.allowsReadAhead = !isSmall;
+    this.cacheBytes = isSmall ? 0 : limitBytes;
   }
 }
 

@@ -241,6 +241,11 @@ export const options = {
     default: false,
     help: "At the quota, reject puts only under the prefix that filled the database, and let other clients add 10% more before NOSPACE is raised. (etcd-ts extension)",
   }),
+  "backend-check-interval": duration({
+    section: "member",
+    default: 86_400_000,
+    help: "Interval at which the member verifies the checksums of its whole database in the background. With 0, it does so only after a start. (etcd-ts extension)",
+  }),
   "backend-compression": boolean({
     section: "member",
     default: false,

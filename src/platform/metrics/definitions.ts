@@ -210,6 +210,11 @@ export const definitions = {
     help: "Seconds taken to stream a snapshot to a client, including failed attempts.",
     buckets: exponentialBuckets(0.01, 17),
   },
+  etcd_disk_backend_verified_timestamp_seconds: {
+    kind: "gauge",
+    isExtension: true,
+    help: "Unix time in seconds at which this member last finished verifying its whole database. 0 until the first verification after a start has finished.",
+  },
   etcd_disk_defrag_inflight: {
     kind: "gauge",
     help: "1 while this member is defragmenting its database, 0 otherwise.",

@@ -58,6 +58,7 @@ export {
   startLmdbCheck,
   entryChecksum,
   findLmdbError,
+  findLmdbErrorOutsideRecords,
   readLmdbPosition,
   decompressRecord,
   registerDictionary,
@@ -96,6 +97,7 @@ export {
   type ReadReport,
   type RecordFile,
   type RecordSnapshot,
+  type RecordSummary,
 } from "./record-reads.js";
 export { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
 export {

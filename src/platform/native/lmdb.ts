@@ -10,6 +10,7 @@ import { addon } from "./addon.js";
 const native = addon as {
   startLmdbCheck(path: string): void;
   findLmdbError(path: string): string | null;
+  findLmdbErrorOutsideRecords(path: string): string | null;
   readLmdbPosition(path: string): LmdbPosition;
   lmdbWriteChecksums(keys: Uint8Array, values: Uint8Array, table: Uint32Array): number;
   lmdbEntryChecksum(key: Uint8Array, stored: Uint8Array, length: number): number;
@@ -96,6 +97,11 @@ export function loadRecords(source: RecordSource, into: string | null): RecordLo
  */
 export function findLmdbError(path: string): string | null {
   return native.findLmdbError(path);
+}
+
+/** Like `findLmdbError`, but reads only the branch pages of the `key` bucket. */
+export function findLmdbErrorOutsideRecords(path: string): string | null {
+  return native.findLmdbErrorOutsideRecords(path);
 }
 
 /** The last Raft entry that was applied to an LMDB database. */

@@ -109,18 +109,44 @@ export interface FramedRecords {
   clear(): void;
 }
 
+/** What remains of a record once its value has been verified. The checksum and length are of the uncompressed value. */
+export interface RecordSummary {
+  readonly main: number;
+  readonly sub: number;
+  readonly tombstone: boolean;
+  readonly checksum: number;
+  readonly valueBytes: number;
+}
+
+/** The first revision that a verification reads, and its limits. */
+interface VerificationBounds {
+  readonly main: number;
+  readonly sub: number;
+  readonly records: number;
+  readonly bytes: number;
+}
+
+/** See `RecordReads.verify`. It keeps its buffers for the next read. */
+interface RecordVerifier {
+  read(state: RecordSnapshot, bounds: VerificationBounds, number: number, mailbox: number): void;
+  /** Copies the fields of each `RecordSummary`, and returns the count of numbers. Throws if a record was corrupt. */
+  copyInto(into: Float64Array): number;
+}
+
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
-  RecordFile: { open(path: string, readsAhead: boolean): RecordFile };
+  RecordFile: { open(path: string, cacheBytes: number): RecordFile };
   RecordSnapshot: new () => RecordSnapshot;
   KeptRevisions: new () => KeptRevisions;
   LargeRangeResponse: new (callId: number, order: ListOrder | null, bytesMax: number) => LargeRangeResponse;
   FramedRecords: new () => FramedRecords;
+  RecordVerifier: new () => RecordVerifier;
   majorPageFaults(): number;
 };
 
-/** With `readsAhead`, a page fault also loads the neighboring pages. */
-export const openRecordFile = (path: string, readsAhead = true): RecordFile => native.RecordFile.open(path, readsAhead);
+/** A page fault also loads the neighboring pages, unless the file may outgrow `cacheBytes`. */
+export const openRecordFile = (path: string, cacheBytes = Infinity): RecordFile =>
+  native.RecordFile.open(path, cacheBytes);
 /**
  * Creates a range response of at most `bytesMax` bytes. If `order` is null, records are sent in the order in which they
  * are listed.
@@ -214,6 +240,7 @@ export interface ReadReport {
 
 const mailboxBytes = 1 << 16;
 const reportBytes = 32;
+const numbersPerSummary = 5;
 
 /**
  * Starts reads on the reader threads and dispatches their completions. It keeps the calling thread alive only while
@@ -225,6 +252,8 @@ export class RecordReads {
   #next = 1;
   /** Created on the first read. */
   #mailbox: Mailbox | null = null;
+  /** A verifier that is not in use. */
+  #verifier: RecordVerifier | undefined;
 
   /**
    * Reads and sends the next slice of a response. The result is the slice's length in bytes, or Infinity if the
@@ -260,6 +289,27 @@ export class RecordReads {
   fetch(file: RecordFile, main: number, sub: number, onRead: (report: ReadReport) => void): void {
     const mailbox = this.#openMailbox().handle;
     file.fetch(main, sub, this.#registerCallback(onRead), mailbox);
+  }
+
+  /** Verifies consecutive records. Resolves to none only at the end of the store. Rejects if one is corrupt or unreadable. */
+  async verify(state: RecordSnapshot, bounds: VerificationBounds): Promise<RecordSummary[]> {
+    const verifier = this.#verifier ?? new native.RecordVerifier();
+    this.#verifier = undefined;
+    const mailbox = this.#openMailbox().handle;
+    await new Promise((resolve) => verifier.read(state, bounds, this.#registerCallback(resolve), mailbox));
+    this.#verifier = verifier;
+    const numbers = new Float64Array(numbersPerSummary * bounds.records);
+    const records: RecordSummary[] = [];
+    for (let at = 0, end = verifier.copyInto(numbers); at < end; at += numbersPerSummary) {
+      records.push({
+        main: numbers[at]!,
+        sub: numbers[at + 1]!,
+        tombstone: numbers[at + 2] === 1,
+        checksum: numbers[at + 3]!,
+        valueBytes: numbers[at + 4]!,
+      });
+    }
+    return records;
   }
 
   /** Creates an empty set of kept revisions for `hash`, which consumes its contents. */

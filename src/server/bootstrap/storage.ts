@@ -271,6 +271,7 @@ function startApply(
       quotaBackendBytes: config.quotaBackendBytes,
       backendBatchLimit: config.backendBatchLimit,
       backendCompression: config.backendCompression,
+      backendCheckIntervalMs: config.backendCheckInterval,
       containGrowth: config.containGrowth,
       backendBatchIntervalMs: config.backendBatchInterval,
       snapshotDir: paths.snapDir,

@@ -30,7 +30,7 @@ type FileNames = Readonly<Record<DirKey, readonly string[]>>;
 
 /** Files of etcd or etcd-ts that a switch moves. Anything else in the two directories stays where it is. */
 const memberFiles: Readonly<Record<DirKey, RegExp>> = {
-  snapDir: /^db(-lock|\.pair|\.key-index)$|\.snap(\.db)?$/,
+  snapDir: /^db(-lock|\.pair|\.key-index|\.unverified)$|\.snap(\.db)?$/,
   walDir: /\.(wal|seg|seg\.stale)$|^(\d+|.*\.seg)\.tmp$/,
 };
 const stagingPrefix = ".staging-";

@@ -7,9 +7,8 @@
  * `endEntry` are in the same transaction, together with the consistent index and term passed to `endEntry`. A crash
  * therefore always leaves the state as of some entry.
  */
-import type { RecordReads } from "../../platform/native/index.js";
+import type { RecordReads, RecordSnapshot, RecordSummary } from "../../platform/native/index.js";
 import type { SmallBucket } from "./bucket.js";
-import type { RecordSnapshot } from "../../platform/native/index.js";
 import type { CopyPace } from "./rebuild.js";
 
 /** The location of a record that was read. Valid only until the next call to the backend; callers reuse one view. */
@@ -110,9 +109,17 @@ export interface Backend {
   readonly reads?: RecordReads;
   /**
    * Returns the digest of all records up to the last ended entry. Must not be called during an entry. Every transaction
-   * stores the digest, and a file whose records do not match it is rejected at startup. Absent in an in-memory backend.
+   * stores the digest, and a file whose records do not match it is corrupt. Absent in an in-memory backend.
    */
   recordsDigest?(): RecordsDigest;
+  /** Like `recordsDigest`, but includes the records that have been removed, so that a compaction does not change it. */
+  writtenDigest?(): RecordsDigest;
+  /** True if the file was opened without reading its records, until `recordsVerified` is called. */
+  readonly isUnverified?: boolean;
+  /** Called when all records have been read, and match `recordsDigest`. */
+  recordsVerified?(): void;
+  /** Called when the member must exit for a reason that may be corruption. The next start then verifies everything. */
+  distrust?(): void;
   /**
    * Returns sums of record checksums, modulo `checksumsModulus`: over all stored records, and over those written since
    * the backend was opened, even if they have been deleted. Unlike `recordsDigest`, it starts no commit.
@@ -129,14 +136,20 @@ export interface Backend {
    * `deleteRecord` removes a record that is on disk, and `putOutsideEntry` stores a value in a small bucket. Both are
    * meant for work such as compaction that is not the effect of a Raft entry. They may only be called between entries,
    * and reach the disk in order with the next commit. A scan may still visit a removed record until `flush` resolves.
+   * Without its `summary`, the record is read.
    */
-  deleteRecord(main: number, sub: number, tombstone: boolean): void;
+  deleteRecord(main: number, sub: number, tombstone: boolean, summary?: RecordSummary): void;
   putOutsideEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void;
   /**
    * Visits records, including tombstones, in revision order starting at `position`, until a limit is reached or the
    * visitor sets `hasEnough`. Advances `position` past them. Returns false if there was nothing left to visit.
    */
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean;
+  /**
+   * Like `scanRecords`, but waits for the disk and verifies the values on another thread. Covers at least the records that
+   * are flushed, and resolves to none at the end. Rejects with `StoreCorruptError`.
+   */
+  verifyRecords(position: ScanPosition, limits: ScanLimits): Promise<RecordSummary[]>;
 
   /**
    * Ends a Raft entry. All changes since the previous call are its effects, and reach the disk together with `index`,

@@ -4,8 +4,8 @@
  * number of entries and the sum of their checksums, which detects lost or stale entries. Neither is exposed in the
  * stored data that the backend returns.
  *
- * At startup, `native/core/src/lmdb/` verifies everything; it also documents the layout. Each value is verified again
- * when it is read. `consistent_index` and `term` are written with every transaction and are excluded from the digest of
+ * `native/core/src/lmdb/` verifies everything at startup or soon after it, and documents the layout. Each value is
+ * verified again when it is read. `consistent_index` and `term` are written with every transaction and are excluded from the digest of
  * `meta`. Instead, the index is stored again with the digests.
  */
 import { crc32c, entryChecksum } from "../../platform/native/index.js";
@@ -29,12 +29,24 @@ export class StoreCorruptError extends Error {
   override readonly name = "StoreCorruptError";
 }
 
-/** Returns the error for an entry that fails its checksum. */
-export function corruptEntryError(bucket: string, entry: string): StoreCorruptError {
+/** Returns the error for corruption that was found while the database was open. */
+export function corruptionError(problem: string): StoreCorruptError {
   return new StoreCorruptError(
-    `backend: ${entry} of the bucket "${bucket}" fails its checksum: it was corrupted by this machine's disk or ` +
+    `backend: ${problem}: it was corrupted by this machine's disk or ` +
       "memory. Nothing was changed; replace this member, or restore a snapshot",
   );
+}
+
+/** Returns the error for an entry that fails its checksum. */
+export function corruptEntryError(bucket: string, entry: string): StoreCorruptError {
+  return corruptionError(`${entry} of the bucket "${bucket}" fails its checksum`);
+}
+
+/** Throws unless the records that were found have the digest that was stored with them. */
+export function checkDigest(found: RecordsDigest, expected: RecordsDigest): void {
+  if (found.count === expected.count && found.sum === expected.sum) return;
+  const text = ({ count, sum }: RecordsDigest): string => `${count} with the checksum sum ${sum.toString(16)}`;
+  throw corruptionError(`the bucket "key" has lost or stale records (${text(found)}, instead of ${text(expected)})`);
 }
 
 /** Formats a key for an error message. */
@@ -72,6 +84,8 @@ export function withChecksum(key: Uint8Array, value: Uint8Array): Uint8Array {
  * that entry, and drop it when they write.
  */
 const sizesName = "sizes";
+/** Likewise for `removed`. */
+const removedName = "removed";
 
 /** Running entry count and checksum sum of each bucket, including changes that are not committed yet. */
 export class Digests {
@@ -79,6 +93,8 @@ export class Digests {
   recordBytes = 0;
   /** The most padding that this file has had; see sizes.ts. */
   paddingBytesPeak = 0;
+  /** Digest of the records that compactions have removed. A copy of the database may start again from zero. */
+  readonly removed = { count: 0, sum: 0 };
   readonly #counts = new Float64Array(buckets.length);
   readonly #sums = new Float64Array(buckets.length);
 
@@ -88,6 +104,13 @@ export class Digests {
     this.#counts[i]! += count;
     const sum = this.#sums[i]! + (count < 0 ? checksumsModulus - (checksums % checksumsModulus) : checksums);
     this.#sums[i] = sum % checksumsModulus;
+  }
+
+  removeRecord(checksum: number, valueBytes: number): void {
+    this.add("key", -1, checksum);
+    this.recordBytes -= valueBytes;
+    this.removed.count++;
+    this.removed.sum = (this.removed.sum + checksum) % checksumsModulus;
   }
 
   of(bucket: Bucket): RecordsDigest {
@@ -100,10 +123,10 @@ export class Digests {
    * sum.
    */
   encode(consistentIndex: number): Uint8Array {
-    const names = [...buckets, sizesName].map((name) => encoder.encode(name));
+    const names = [...buckets, sizesName, removedName].map((name) => encoder.encode(name));
     const [counts, sums] = [
-      [...this.#counts, this.recordBytes],
-      [...this.#sums, this.paddingBytesPeak],
+      [...this.#counts, this.recordBytes, this.removed.count],
+      [...this.#sums, this.paddingBytesPeak, this.removed.sum],
     ];
     const bytes = new Uint8Array(names.reduce((sum, name) => sum + 17 + name.length, 8));
     const view = new DataView(bytes.buffer);
@@ -133,6 +156,7 @@ export class Digests {
       const i = (buckets as readonly string[]).indexOf(name);
       const pair = [Number(view.getBigUint64(at, true)), Number(view.getBigUint64(at + 8, true))] as const;
       if (name === sizesName) [digests.recordBytes, digests.paddingBytesPeak] = pair;
+      else if (name === removedName) [digests.removed.count, digests.removed.sum] = pair;
       else [digests.#counts[i], digests.#sums[i]] = pair;
       at += 16;
     }

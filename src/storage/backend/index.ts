@@ -33,7 +33,7 @@ export {
   type ScanLimits,
   type ScanPosition,
 } from "./backend.js";
-export { checksumsModulus, StoreCorruptError } from "./checks.js";
+export { checkDigest, checksumsModulus, StoreCorruptError } from "./checks.js";
 export { CommitTimer } from "./commit-timer.js";
 export { EnvironmentCopy } from "./environment-copy.js";
 export { emptyEnvironment, EnvironmentWriter, makeEnvironment, type NewEnvironment } from "./environment-writer.js";
@@ -55,9 +55,19 @@ export { MemoryBackend } from "./memory-backend.js";
 export type { PinnedFile } from "./pinned-file.js";
 export { PinnedReader, type PinnedRead } from "./pinned-reader.js";
 export type { RecordPin } from "./backend.js";
+export type { RecordSummary } from "../../platform/native/index.js";
 export { RebuildError, type CopyPace, type Rebuild, type StartRebuild } from "./rebuild.js";
-export { revisionKey, RevisionKeyError, RevisionKeyReader, writeRevisionKey } from "./revision-key.js";
+export { recordChecksum, summarizeRecords } from "./record-summaries.js";
+export {
+  revisionKey,
+  revisionKeyBytes,
+  RevisionKeyError,
+  RevisionKeyReader,
+  tombstoneKeyBytes,
+  writeRevisionKey,
+} from "./revision-key.js";
 export { decodeUint64, encodeUint64 } from "./uint64.js";
+export { largeDatabaseBytes } from "./unverified-mark.js";
 export {
   volumeSpaceAsync,
   freeBytesForRebuild,

@@ -8,7 +8,7 @@
  * flushes again, and after a failed flush that would mark lost pages as durable.
  */
 import { assert, bufferBytes, copyOf, fail } from "../../platform/base/index.js";
-import { RecordReads } from "../../platform/native/index.js";
+import { RecordReads, type RecordSummary } from "../../platform/native/index.js";
 import type {
   Backend,
   BackendEntry,
@@ -32,10 +32,12 @@ import { Rebuilder } from "./rebuilder.js";
 import { RecordCompression } from "./record-compression.js";
 import { RecordPins } from "./record-pins.js";
 import type { RecordPin } from "./backend.js";
+import { summarizeRecords, verifyOnReaderThread } from "./record-summaries.js";
 import { SegmentQueue } from "./segment-queue.js";
 import { paddingOf, sizesOf } from "./sizes.js";
 import { SmallOverlay } from "./small-overlay.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
+import { clearUnverifiedMark, distrustDatabase } from "./unverified-mark.js";
 import { Waiters } from "./waiters.js";
 
 /** Maximum bytes of unused blocks kept for later segments. */
@@ -47,6 +49,7 @@ export class LmdbBackend implements Backend {
   /** Covers all changes, but the records of the segment being filled only as far as `#stamp` has summed them. */
   #digests: Digests;
   #writtenChecksums = 0;
+  #isUnverified = false;
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
   readonly #committer: LmdbCommitter;
@@ -88,7 +91,10 @@ export class LmdbBackend implements Backend {
 
   /** Opens the environment, creating it if it does not exist. Throws if the file is foreign or unusable. */
   static open(options: LmdbBackendOptions): LmdbBackend {
-    return new LmdbBackend(options, LmdbStores.open(options));
+    const isUnverified = LmdbStores.make(options);
+    const backend = new LmdbBackend(options, LmdbStores.reopen(options));
+    backend.#isUnverified = isUnverified;
+    return backend;
   }
 
   private constructor(options: LmdbBackendOptions, stores: LmdbStores) {
@@ -104,6 +110,7 @@ export class LmdbBackend implements Backend {
       queue: this.#queue,
       compression: this.#compression,
       changesMax: Math.max(options.batchChangesMax, this.#commitThresholdChanges),
+      onWriting: () => this.#pins.writing(this.#firstUnflushedMain),
       onFlushed: (flushed) => this.#onFlushed(flushed),
       onError: (error) => this.#fail(error),
     });
@@ -174,11 +181,10 @@ export class LmdbBackend implements Backend {
     this.#outsideEntryNumber = this.#queue.currentNumber;
   }
 
-  deleteRecord(main: number, sub: number, tombstone: boolean): void {
+  deleteRecord(main: number, sub: number, tombstone: boolean, summary?: RecordSummary): void {
     assert(!this.#entryOpen, "backend: change must be made between entries");
-    const { checksum, end } = this.#stores.recordSummary(this.#revisionOf(main, sub, tombstone));
-    this.#digests.add(Bucket.Key, -1, checksum);
-    this.#digests.recordBytes -= end;
+    const { checksum, valueBytes } = summary ?? this.#stores.recordSummary(this.#revisionOf(main, sub, tombstone));
+    this.#digests.removeRecord(checksum, valueBytes);
     this.#queue.current().addRecordDelete(this.#keyDbi, main, sub, tombstone);
     this.#outsideEntryNumber = this.#queue.currentNumber;
   }
@@ -260,6 +266,26 @@ export class LmdbBackend implements Backend {
     return this.#digests.of(Bucket.Key);
   }
 
+  writtenDigest(): RecordsDigest {
+    const [stored, { removed }] = [this.recordsDigest(), this.#digests];
+    return { count: stored.count + removed.count, sum: (stored.sum + removed.sum) % checksumsModulus };
+  }
+
+  get isUnverified(): boolean {
+    return this.#isUnverified;
+  }
+
+  recordsVerified(): void {
+    if (this.#isUnverified) clearUnverifiedMark(this.#options.dbPath);
+    this.#isUnverified = false;
+  }
+
+  distrust(): void {
+    // Neither a check that is about to finish nor `close` may clear the mark.
+    this.#isUnverified = false;
+    distrustDatabase(this.#options.dbPath);
+  }
+
   checksumTotals(): { readonly stored: number; readonly written: number } {
     assert(!this.#entryOpen, "backend: checksum totals requested during an entry");
     if (this.#queue.isFilling) this.#stamp();
@@ -299,6 +325,16 @@ export class LmdbBackend implements Backend {
       }
     }
     return this.#queue.scan(position, limits, visitor);
+  }
+
+  async verifyRecords(position: ScanPosition, limits: ScanLimits): Promise<RecordSummary[]> {
+    const pin = this.pinRecords();
+    if (pin === undefined) return summarizeRecords(this, position, limits);
+    try {
+      return await verifyOnReaderThread(this.reads, pin.state, position, limits);
+    } finally {
+      pin.release();
+    }
   }
 
   endEntry(index: number, term: number, confState?: Uint8Array): void {
@@ -353,7 +389,7 @@ export class LmdbBackend implements Backend {
     this.#stores.refresh();
     this.#flushedNumber = this.#queue.release(flushed.segments);
     this.#overlay.drop(this.#flushedNumber);
-    this.#pins.flushed(this.#firstUnflushedMain);
+    this.#pins.flushed();
     this.#sizesStale = true;
     this.#options.onCommit?.({ ...flushed, flushedIndex: this.#flushedIndex });
     this.#waiters.wake();
@@ -399,6 +435,9 @@ export class LmdbBackend implements Backend {
     this.#compression?.hold();
     try {
       await this.#rebuilder.defragment(inUseOnDisk, pace, { flush: () => this.flush(), swap: () => this.#swap() });
+      // The copy lacks the digest of removed records, without which the key index checkpoint does not match.
+      if (this.#digests.removed.count > 0) this.#queue.current();
+      this.commit();
     } finally {
       this.#compression?.release();
     }
@@ -469,5 +508,6 @@ export class LmdbBackend implements Backend {
     this.reads.close();
     this.#pins.close();
     this.#stores.close();
+    if (this.#isUnverified) clearUnverifiedMark(this.#options.dbPath);
   }
 }

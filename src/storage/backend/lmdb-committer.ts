@@ -42,6 +42,7 @@ export class LmdbCommitter {
   readonly #queue: SegmentQueue;
   readonly #compression: RecordCompression | null;
   readonly #changesMax: number;
+  readonly #onWriting: (() => void) | undefined;
   readonly #onFlushed: (flushed: FlushedTransaction) => void;
   readonly #onError: (error: Error) => void;
   #writing = 0;
@@ -58,6 +59,8 @@ export class LmdbCommitter {
     queue: SegmentQueue;
     compression: RecordCompression | null;
     changesMax: number;
+    /** Called just before a transaction starts to write pages. */
+    onWriting?: () => void;
     onFlushed: (flushed: FlushedTransaction) => void;
     onError: (error: Error) => void;
   }) {
@@ -65,6 +68,7 @@ export class LmdbCommitter {
     this.#queue = fields.queue;
     this.#compression = fields.compression;
     this.#changesMax = fields.changesMax;
+    this.#onWriting = fields.onWriting;
     this.#onFlushed = fields.onFlushed;
     this.#onError = fields.onError;
   }
@@ -92,6 +96,7 @@ export class LmdbCommitter {
   }
 
   #write(): void {
+    this.#onWriting?.();
     this.#isWritingPages = true;
     this.env.startWriting(this.#queue.at(0).address, this.#callback);
   }

@@ -24,8 +24,14 @@ import {
 } from "node:fs";
 import { dirname } from "node:path";
 import { keepOwner, linkOrCopy, syncPath } from "../../platform/base/index.js";
-import { startLmdbCheck, findLmdbError, holdForRemoval } from "../../platform/native/index.js";
+import {
+  startLmdbCheck,
+  findLmdbError,
+  findLmdbErrorOutsideRecords,
+  holdForRemoval,
+} from "../../platform/native/index.js";
 import { StoreCorruptError } from "./checks.js";
+import { canDeferVerification, clearUnverifiedMark, markUnverified } from "./unverified-mark.js";
 
 const lockSuffix = "-lock";
 const makingSuffix = ".making";
@@ -64,7 +70,7 @@ function readMeta(fd: number, at: number): DataView {
 }
 
 /** Returns what is wrong with an LMDB file. If it is valid, pads it to its full length and returns undefined. */
-function validateFile(path: string, fd: number): string | undefined {
+function validateFile(path: string, fd: number, readsRecords: boolean): string | undefined {
   const size = fstatSync(fd).size;
   const meta = readMeta(fd, 0);
   if (meta.getUint32(magicAt, true) !== magic || (meta.getUint16(pageFlagsAt, true) & metaPageFlag) === 0) {
@@ -78,7 +84,7 @@ function validateFile(path: string, fd: number): string | undefined {
   const pages = [1n, pageOf(flushed, freeRootAt), pageOf(flushed, mainRootAt)];
   if (pages.some((page) => page >= size / pageSize)) return `it is truncated to ${size} bytes`;
   const fullSize = (Number(flushed.getBigUint64(lastPageAt, true)) + 1) * pageSize;
-  const problem = findLmdbError(path);
+  const problem = readsRecords ? findLmdbError(path) : findLmdbErrorOutsideRecords(path);
   if (problem !== null) return problem;
   if (size < fullSize) ftruncateSync(fd, fullSize);
   return undefined;
@@ -93,24 +99,27 @@ function pageOf(meta: DataView, at: number): bigint {
 const advice =
   "Nothing was changed. Replace this member (member remove, member add with an empty data directory), or restore a snapshot";
 
-/** Starts, on another thread, the check that `checkEnvironment` waits for. The file must not be written in between. */
+/**
+ * Starts, on another thread, the check that opening a member's database waits for, unless that check is short. The file
+ * must not be written in between.
+ */
 export function beginCheck(dbPath: string): void {
-  startLmdbCheck(dbPath);
+  if (!canDeferVerification(dbPath)) startLmdbCheck(dbPath);
 }
 
-/** Returns why LMDB cannot open the file, or undefined. Reads all of it; it must not be open for writing. */
-export function environmentFileProblem(dbPath: string): string | undefined {
+/** Returns why LMDB cannot open the file, or undefined. By default, reads all of it. It must not be open for writing. */
+export function environmentFileProblem(dbPath: string, readsRecords = true): string | undefined {
   const fd = openSync(dbPath, "r+");
   try {
-    return validateFile(dbPath, fd);
+    return validateFile(dbPath, fd, readsRecords);
   } finally {
     closeSync(fd);
   }
 }
 
 /** Like `environmentFileProblem`, but throws `StoreCorruptError`. */
-export function checkEnvironment(dbPath: string): void {
-  const problem = environmentFileProblem(dbPath);
+export function checkEnvironment(dbPath: string, readsRecords = true): void {
+  const problem = environmentFileProblem(dbPath, readsRecords);
   if (problem !== undefined) throw new StoreCorruptError(`backend: ${dbPath} cannot be opened: ${problem}. ${advice}`);
 }
 
@@ -186,10 +195,16 @@ export function resetEnvironment(dbPath: string, create: CreateEnvironment): voi
   syncPath(dirname(dbPath));
 }
 
-/** Creates the environment if it is absent, and validates it. Called before any thread has it open. */
-export function prepareEnvironment(dbPath: string, create: CreateEnvironment): void {
+/**
+ * Creates the environment if it is absent, and validates it. Called before any thread has it open. Returns true if the
+ * records have yet to be verified, which `mayDefer` allows.
+ */
+export function prepareEnvironment(dbPath: string, create: CreateEnvironment, mayDefer: boolean): boolean {
   removeRebuild(dbPath);
   if (existsSync(dbPath)) removeEnvironment(dbPath + makingSuffix);
   else resetEnvironment(dbPath, create);
-  checkEnvironment(dbPath);
+  const isDeferred = mayDefer && canDeferVerification(dbPath) && markUnverified(dbPath);
+  checkEnvironment(dbPath, !isDeferred);
+  if (!isDeferred) clearUnverifiedMark(dbPath);
+  return isDeferred;
 }

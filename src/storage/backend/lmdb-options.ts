@@ -30,6 +30,8 @@ export interface LmdbBackendOptions {
   readonly overlayBytesMax: number;
   /** Whether to compress new records. Existing records are not rewritten, and both forms can always be read. */
   readonly compresses: boolean;
+  /** Whether a large file is opened without verifying its records. The caller must then do that; see `isUnverified`. */
+  readonly defersVerification?: boolean;
   /** --quota-backend-bytes. The map is much larger than this, so that LMDB itself never runs out of space. */
   readonly quotaBytes: number;
   /** Minimum interval between size computations, which read every database's header and are too costly per commit. */

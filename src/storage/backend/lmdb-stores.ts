@@ -10,6 +10,7 @@
  * - `noReadAhead`: reading a record that is not in the page cache loads only its own pages, not a hundred neighboring
  *   ones. Scans request readahead explicitly (`RecordSnapshot.readAhead`).
  */
+import { totalmem } from "node:os";
 import { resolve } from "node:path";
 import type { Database, RootDatabase, Transaction } from "lmdb";
 import { assert, memoryBudget } from "../../platform/base/index.js";
@@ -30,6 +31,7 @@ import {
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
 import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
+import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { openLmdb } from "./lmdb-package.js";
 import { RecordUnpacker } from "./record-unpacker.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
@@ -99,11 +101,9 @@ class RecordDecoder {
   readonly #key = new RevisionKeyReader();
   readonly #reader: RecordReader;
   visitor: RecordVisitor | undefined;
-  /** Revision, checksum and value length of the last record visited. */
+  /** Revision of the last record visited. */
   main = 0;
   sub = 0;
-  checksum = 0;
-  end = 0;
 
   constructor(reader: RecordReader) {
     this.#reader = reader;
@@ -122,8 +122,7 @@ class RecordDecoder {
     reader.read(main, sub, tombstone, bytes, size);
     this.main = main;
     this.sub = sub;
-    this.checksum = reader.checksum;
-    const end = (this.end = reader.end);
+    const { end } = reader;
     this.visitor?.visit(main, sub, tombstone, reader.bytes, 0, end, reader.checksum);
     return end;
   };
@@ -215,11 +214,13 @@ export class LmdbStores {
   }
 
   /**
-   * Creates the environment if it does not exist, and leaves it closed. An existing one is read in full and verified.
+   * Creates the environment if it does not exist, and leaves it closed. An existing one is verified. Returns true if its
+   * records were left out of that.
    */
-  static make({ dbPath, quotaBytes }: { dbPath: string; quotaBytes: number }): void {
+  static make(options: Pick<LmdbBackendOptions, "dbPath" | "quotaBytes" | "defersVerification">): boolean {
+    const { dbPath, quotaBytes, defersVerification = false } = options;
     checkAddressSpace(mapBytesFor(quotaBytes));
-    prepareEnvironment(resolve(dbPath), (making) => createEnvironment(making, quotaBytes));
+    return prepareEnvironment(resolve(dbPath), (making) => createEnvironment(making, quotaBytes), defersVerification);
   }
 
   /** Atomically replaces the file at `dbPath`, if any, with an empty environment, and leaves it closed. */
@@ -247,7 +248,7 @@ export class LmdbStores {
     for (const bucket of buckets) if (bucket !== "key") this.#small.set(bucket, openBinary(this.root, bucket));
     this.#checks = openBinary(this.root, checksDatabase);
     this.dictionary = loadDictionaries(this.#checks);
-    this.records = openRecordFile(dbPath, memoryBudget().allowsReadAhead);
+    this.records = openRecordFile(dbPath, Math.min(memoryBudget().cacheBytes, totalmem()));
   }
 
   /** Reads the bucket digests stored by the last transaction. If an earlier build wrote them, reads all records once. */
@@ -367,16 +368,11 @@ export class LmdbStores {
     return records;
   }
 
-  /**
-   * Returns the checksum and value length of an existing record, valid until the next read. This needs no lookup in the
-   * common case that a scan has just visited it.
-   */
-  recordSummary(revision: RevisionKey & Uint8Array): { readonly checksum: number; readonly end: number } {
-    const { decoder, reader } = this;
-    if (decoder.main === revision.main && decoder.sub === revision.sub) return decoder;
+  /** Reads an existing record, and returns its checksum and value length. */
+  recordSummary(revision: RevisionKey & Uint8Array): { readonly checksum: number; readonly valueBytes: number } {
     const exists = this.readRecord(revision);
     assert(exists, "backend: record to delete does not exist");
-    return reader;
+    return { checksum: this.reader.checksum, valueBytes: this.reader.end };
   }
 
   /** Returns the LMDB database number of a bucket in this environment. */

@@ -4,18 +4,21 @@
  * find, with only the flushed changes.
  */
 import { assert, copyOf, fail, latin1Of } from "../../platform/base/index.js";
+import type { RecordSummary } from "../../platform/native/index.js";
 import type {
   Backend,
   BackendEntry,
   BackendSizes,
+  RecordsDigest,
   RecordView,
   RecordVisitor,
   ScanLimits,
   ScanPosition,
 } from "./backend.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
-import { corruptEntryError } from "./checks.js";
+import { checksumsModulus, corruptEntryError } from "./checks.js";
 import { checkSmallKey } from "./long-keys.js";
+import { recordChecksum, summarizeRecords } from "./record-summaries.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 
 interface StoredRecord {
@@ -46,6 +49,10 @@ function checkRecord({ main, sub, isCorrupt }: StoredRecord): void {
   if (isCorrupt) throw corruptEntryError(Bucket.Key, `revision ${main}.${sub}`);
 }
 
+function addToDigest({ count, sum }: RecordsDigest, { main, sub, tombstone, bytes }: StoredRecord): RecordsDigest {
+  return { count: count + 1, sum: (sum + recordChecksum(main, sub, tombstone, bytes)) % checksumsModulus };
+}
+
 /** Returns a copy with one bit flipped. */
 function flipped(bytes: Uint8Array, place: number): Uint8Array {
   const copy = copyOf(bytes);
@@ -68,6 +75,8 @@ export class MemoryBackend implements Backend {
   #consistentIndex = 0;
   #term = 0;
   #bytes = 0;
+  /** Digest of the records that were removed before the last simulated restart. */
+  removedEarlier: RecordsDigest = { count: 0, sum: 0 };
 
   // The state as of the last ended entry, and as of the last flush.
   #ended: Snapshot;
@@ -104,6 +113,9 @@ export class MemoryBackend implements Backend {
       .slice(0, records)
       .filter(({ removal }) => removal === 0 || removal > removals)
       .map((record) => ({ ...record, removal: 0 }));
+    backend.removedEarlier = this.#records
+      .filter(({ removal }) => removal > 0 && removal <= removals)
+      .reduce(addToDigest, this.removedEarlier);
     backend.#small = copyOfContents(this.#flushed.small);
     backend.#corruptSmall = new Map([...this.#corruptSmall].map(([bucket, texts]) => [bucket, new Set(texts)]));
     backend.#consistentIndex = backend.#readMetaNumber(metaKey.consistentIndex);
@@ -295,6 +307,10 @@ export class MemoryBackend implements Backend {
     return records > 0;
   }
 
+  async verifyRecords(position: ScanPosition, limits: ScanLimits): Promise<RecordSummary[]> {
+    return summarizeRecords(this, position, limits);
+  }
+
   endEntry(index: number, term: number, confState?: Uint8Array): void {
     if (index <= this.#consistentIndex) {
       fail("backend: consistent index did not increase", { index, consistentIndex: this.#consistentIndex });
@@ -366,6 +382,7 @@ export class MemoryBackend implements Backend {
     assert(!this.#entryOpen, "backend: snapshot installed during an entry");
     assert(fresh instanceof MemoryBackend, "backend: snapshot backend is of a different type");
     this.#records = fresh.#records;
+    this.removedEarlier = fresh.removedEarlier;
     this.#small = fresh.#small;
     this.#corruptSmall = fresh.#corruptSmall;
     this.#consistentIndex = fresh.#consistentIndex;

@@ -5,7 +5,13 @@
  */
 import type { Database, RootDatabase } from "lmdb";
 import { copyOf } from "../../platform/base/index.js";
-import { dropMappedPages, openRecordFile, type RecordFile, type RecordSnapshot } from "../../platform/native/index.js";
+import {
+  dropMappedPages,
+  openRecordFile,
+  RecordReads,
+  type RecordFile,
+  type RecordSnapshot,
+} from "../../platform/native/index.js";
 import type { BackendEntry } from "./backend.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import { checksDatabase, checksKey, checksumBytes, checkStored, corruptEntryError, keyText } from "./checks.js";
@@ -15,7 +21,9 @@ import { environmentOptions } from "./lmdb-stores.js";
 import { openLmdb } from "./lmdb-package.js";
 import { entriesFromStored, hasNamesAsKeys } from "./long-keys.js";
 import { PinnedFile } from "./pinned-file.js";
+import { verifyOnReaderThread } from "./record-summaries.js";
 import { plainBytesOf, RecordUnpacker } from "./record-unpacker.js";
+import { distrustDatabase } from "./unverified-mark.js";
 
 /** Iterates over the entries of a bucket and verifies each. The arrays are valid until the next call. */
 export interface PinnedCursor {
@@ -93,6 +101,7 @@ class EntryView {
 }
 
 const pinTriesMax = 16;
+const verificationSlice = { records: 4000, bytes: 4 << 20 };
 
 /** This thread's handle to the environment. */
 export class PinnedReader {
@@ -180,6 +189,11 @@ export class PinnedReader {
     dropMappedPages(this.#dbPath, this.#inode);
   }
 
+  /** Called after a read has found corruption, so that the next start verifies everything. */
+  distrust(): void {
+    distrustDatabase(this.#dbPath);
+  }
+
   /** Closes the reader. All pins must have been released. */
   async close(): Promise<void> {
     this.#file?.close();
@@ -244,6 +258,17 @@ export class PinnedRead {
       return copyOf(keyBytes, keyStart, keyEnd);
     }
     return undefined;
+  }
+
+  /** Verifies all records, and awaits `between` after each slice of them. Rejects with `StoreCorruptError`. */
+  async verifyRecords(between: () => Promise<void>): Promise<void> {
+    if (this.records === null) return;
+    const [reads, position] = [new RecordReads(), { main: 0, sub: 0 }];
+    try {
+      while ((await verifyOnReaderThread(reads, this.records, position, verificationSlice)).length > 0) await between();
+    } finally {
+      reads.close();
+    }
   }
 
   /** Closes all cursors and ends the read transaction. */

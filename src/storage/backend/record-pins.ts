@@ -2,8 +2,8 @@
  * Pins committed states of the LMDB file for native threads, which read records directly from its pages. Each pin holds
  * an LMDB read transaction, so that its pages are not reused.
  *
- * A state can only be captured while no transaction is writing pages. Under a heavy read load, the state captured at a
- * flush therefore serves all reads until the next flush.
+ * A state can only be captured while no transaction is writing pages. It is therefore captured just before each one, and
+ * serves all reads until that transaction is flushed.
  *
  * Thread: the apply thread.
  */
@@ -56,8 +56,7 @@ export class RecordPins {
   }
 
   /**
-   * Pins the newest state, or returns undefined if it cannot be captured now. All records below `endMain` must be on
-   * disk.
+   * Pins the newest state, or returns undefined if the file cannot be mapped. All records below `endMain` must be on disk.
    */
   acquire(endMain: number): RecordPin | undefined {
     if (this.#current === null && this.#committer.isSettled) this.#pin(endMain);
@@ -88,13 +87,16 @@ export class RecordPins {
     pin.end();
   }
 
+  /** Called before a transaction starts to write pages. */
+  writing(endMain: number): void {
+    if (this.#current === null) this.#pin(endMain);
+  }
+
   /** Called after a transaction is flushed and before the next one starts. */
-  flushed(endMain: number): void {
+  flushed(): void {
     const previous = this.#current;
-    if (previous === null) return;
     this.#current = null;
-    if (previous.users === 0) this.#end(previous);
-    else this.#pin(endMain);
+    if (previous?.users === 0) this.#end(previous);
   }
 
   /** Switches to a replacement file. Reads of the old file may continue, because it is no longer written. */

@@ -16,7 +16,7 @@ import {
   type Backend,
 } from "../backend/index.js";
 import { CompactionHashes } from "./compaction-hashes.js";
-import { CompactionStep, MvccStore, RevisionStatus, type Compaction } from "./index.js";
+import { MvccStore, RevisionStatus, type Compaction } from "./index.js";
 import { crc32cByTable, marshal, SlowStore } from "./slow-store.test.js";
 
 const seed = Number(process.env["SEED"] ?? 4321);
@@ -142,11 +142,21 @@ class Pair {
   }
 }
 
+/** Passes the records to a compaction, `records` at a time, and yields after each time. */
+async function* visitRecords(compaction: Compaction, backend: Backend, records: number): AsyncGenerator<void> {
+  for (const position = { main: 0, sub: 0 }; position.main <= compaction.scheduled.revision;) {
+    const summaries = await backend.verifyRecords(position, { records, bytes: 1 << 20 });
+    if (summaries.length === 0) return;
+    for (const summary of summaries) compaction.visit(summary);
+    yield;
+  }
+}
+
 /** Runs all steps of a compaction, and calls `between` after each. */
 async function run(compaction: Compaction, chunkMax: number, between: () => void, backend: Backend): Promise<void> {
   while (compaction.stepIndex()) between();
   await backend.flush();
-  while (compaction.stepRecords(chunkMax) !== CompactionStep.Done) between();
+  for await (const _ of visitRecords(compaction, backend, chunkMax)) between();
 }
 
 const openLmdb = (dbPath: string): Backend =>
@@ -201,7 +211,8 @@ test(`a compaction resumes after a crash at any step, with the same result (seed
     const compaction = pair.store.beginCompaction()!;
     let steps = 0;
     while (compaction.stepIndex()) steps++;
-    while (steps++ < crashAt && compaction.stepRecords(1) !== CompactionStep.Done) {
+    const records = visitRecords(compaction, pair.backend, 1);
+    while (steps++ < crashAt && (await records.next()).done !== true) {
       backend.commit();
       if (pair.prng.below(2) === 0) backend.flushNow();
     }
@@ -212,8 +223,7 @@ test(`a compaction resumes after a crash at any step, with the same result (seed
     );
     assert.equal(pair.store.compactRevision, target);
     const resumed = pair.store.beginCompaction()!;
-    while (resumed.stepIndex());
-    while (resumed.stepRecords(3) !== CompactionStep.Done);
+    await run(resumed, 3, () => {}, pair.backend);
     pair.store.endCompaction(resumed);
     pair.slow.compact(target, -1);
     pair.compactRevision = target;
@@ -275,7 +285,7 @@ test("an interrupted compaction to revision 0 is forgotten on restart; a finishe
   assert.deepEqual([done.store.compactRevision, done.store.compact(0)], [0, RevisionStatus.Compacted]);
 });
 
-test("processes the index and the records in slices of at most 1,000", async () => {
+test("processes the index in slices of at most 1,000", async () => {
   const backend = new MemoryBackend();
   const store = await openStore(backend);
   const keys = 5000;
@@ -291,11 +301,9 @@ test("processes the index and the records in slices of at most 1,000", async () 
   const compaction = store.beginCompaction()!;
   let indexSlices = 1;
   while (compaction.stepIndex()) indexSlices++;
-  let recordSlices = 1;
-  while (compaction.stepRecords(2 * keys) !== CompactionStep.Done) recordSlices++;
+  await run(compaction, 1000, () => {}, backend);
   assert.equal(compaction.removed, keys);
   assert.ok(indexSlices >= keys / 1000, `${indexSlices} slices of the index`);
-  assert.ok(recordSlices >= (2 * keys) / 1000, `${recordSlices} slices of the records`);
 });
 
 test("keeps the hashes of the ten highest revisions, in order", () => {

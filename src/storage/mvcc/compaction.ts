@@ -3,26 +3,21 @@
  * no longer be read, and reports those that are kept. Then the records are scanned in order: all are hashed, and those
  * not kept are deleted.
  *
- *   stepIndex until false → wait until all records up to the revision are on disk → stepRecords until Done → finish
+ *   stepIndex until false → wait until all records up to the revision are on disk → visit each → finish
  *
  * Reads, puts and deletes continue between time slices, at or above the compaction revision. A crash at any point
  * leaves the scheduled revision above the finished one, so the whole pass is repeated, without the records already
  * deleted.
  */
 import { assert } from "../../platform/base/index.js";
-import { Bucket, metaKey, revisionKey, type Backend, type RecordVisitor } from "../backend/index.js";
+import { Bucket, metaKey, revisionKey, type Backend, type RecordSummary } from "../backend/index.js";
 import type { KeyValueHash } from "./contract.js";
 import type { MvccStoreOptions } from "./store-options.js";
 import type { KeyIndex, KeyIndexScan } from "./key-index.js";
 import { KeyHasher } from "./key-hasher.js";
 
-/** Limits on the compaction work done in one time slice, chosen so that it takes well under a millisecond. */
+/** Number of keys compacted in one time slice, chosen so that it takes well under a millisecond. */
 const sliceKeys = 400;
-const sliceRecords = 250;
-const sliceBytes = 256 << 10;
-
-export const CompactionStep = { More: 0, ChunkEnd: 1, Done: 2 } as const;
-export type CompactionStep = (typeof CompactionStep)[keyof typeof CompactionStep];
 
 /** A compaction requested by a Raft entry. */
 export interface ScheduledCompaction {
@@ -33,17 +28,14 @@ export interface ScheduledCompaction {
   readonly isHashValid: boolean;
 }
 
-export class Compaction implements RecordVisitor {
+export class Compaction {
   readonly scheduled: ScheduledCompaction;
   readonly #backend: Backend;
   readonly #crc32c: MvccStoreOptions["crc32c"];
   readonly #scan: KeyIndexScan;
-  readonly #position = { main: 0, sub: 0 };
+  /** Created once the key index is compacted. */
   #hasher: KeyHasher | null = null;
-  #recordsInChunk = 0;
-  #isPastRevision = false;
   #removed = 0;
-  #indexDone = false;
 
   constructor({ backend, crc32c }: MvccStoreOptions, index: KeyIndex, scheduled: ScheduledCompaction) {
     this.scheduled = scheduled;
@@ -59,42 +51,23 @@ export class Compaction implements RecordVisitor {
 
   /** Compacts the key index for one time slice. Returns true if more remains. */
   stepIndex(): boolean {
-    if (!this.#indexDone) this.#indexDone = !this.#scan.step(sliceKeys);
-    return !this.#indexDone;
-  }
-
-  /**
-   * Hashes the next records for one time slice, and deletes those that the compaction drops. Returns `ChunkEnd` after
-   * every `chunkMax` records.
-   */
-  stepRecords(chunkMax: number): CompactionStep {
-    assert(this.#indexDone, "mvcc: compaction must finish the index before deleting records");
+    if (this.#hasher === null && this.#scan.step(sliceKeys)) return true;
     const { revision, previousRevision } = this.scheduled;
-    this.#hasher ??= new KeyHasher(this.#crc32c, {
-      compactRevision: previousRevision,
-      revision,
-      keep: this.#scan.available,
-    });
-    const limits = { records: Math.min(sliceRecords, chunkMax - this.#recordsInChunk), bytes: sliceBytes };
-    const isEnd = !this.#backend.scanRecords(this.#position, limits, this);
-    if (isEnd || this.#isPastRevision) return CompactionStep.Done;
-    if (this.#recordsInChunk < chunkMax) return CompactionStep.More;
-    this.#recordsInChunk = 0;
-    return CompactionStep.ChunkEnd;
+    const rules = { compactRevision: previousRevision, revision, keep: this.#scan.available };
+    this.#hasher ??= new KeyHasher(this.#crc32c, rules);
+    return false;
   }
 
-  /** Hashes one scanned record, and deletes it unless its revision survives the compaction. */
-  visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
-    if (main > this.scheduled.revision) {
-      this.#isPastRevision = true;
-      return;
-    }
-    this.#recordsInChunk++;
+  /** Hashes the next record, and deletes it unless its revision survives the compaction. */
+  visit(record: RecordSummary): void {
+    assert(this.#hasher !== null, "mvcc: compaction must finish the index before deleting records");
+    const { main, sub, tombstone } = record;
+    if (main > this.scheduled.revision) return;
     if (!this.#scan.available.has(main, sub)) {
-      this.#backend.deleteRecord(main, sub, tombstone);
+      this.#backend.deleteRecord(main, sub, tombstone, record);
       this.#removed++;
     }
-    this.#hasher!.visit(main, sub, tombstone, bytes, start, end);
+    this.#hasher.addSummary(record);
   }
 
   /** Records the compaction as finished, which becomes durable with the next commit. Returns the hash. */

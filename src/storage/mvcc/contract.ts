@@ -31,7 +31,8 @@ interface AttachedKey {
 
 /** Dependencies for reading the stored revisions of all keys, to build the key index or compute a hash. */
 export interface HistoryOptions {
-  readonly backend: Pick<Backend, "get" | "scanRecords" | "reads" | "pinRecords">;
+  readonly backend: Pick<Backend, "get" | "scanRecords" | "reads" | "pinRecords" | "isUnverified" | "recordsDigest"> &
+    Partial<Pick<Backend, "verifyRecords">>;
   /** Lets other work run. Awaited between the time slices of long operations (restore, hash). */
   readonly yield: () => Promise<void>;
   /** Tracks which key is attached to which lease. */

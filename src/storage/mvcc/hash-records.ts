@@ -12,11 +12,6 @@ const slice = { records: 1_000, bytes: 1 << 20 } as const;
  * Number of hash table slots copied to native code per time slice, from the set of revisions that survive compaction.
  */
 const slotsPerSlice = 1 << 17;
-/**
- * Maximum attempts to pin the database file's current state so that native threads can read it. Pinning fails while a
- * transaction writes its pages, which rarely takes this many event loop iterations.
- */
-const pinTriesMax = 500;
 
 /** Feeds the records to `hasher`, which must use the same `rules`. Returns false if `isStale` aborted the work. */
 export async function hashRecords(
@@ -43,11 +38,7 @@ async function hashFile(options: HistoryOptions, rules: HashRules, hasher: KeyHa
   if (reads === undefined || revision <= 0) return 0;
   const kept = reads.newKept();
   if (keep !== undefined && keep.size > 0) await copySet(keep, kept, yieldNow);
-  let pin = backend.pinRecords!();
-  for (let tries = 1; pin === undefined && tries < pinTriesMax; tries++) {
-    await yieldNow();
-    pin = backend.pinRecords!();
-  }
+  const pin = backend.pinRecords!();
   if (pin === undefined) return 0;
   const endRevision = Math.min(pin.endMain, revision + 1);
   return new Promise((resolve) => {

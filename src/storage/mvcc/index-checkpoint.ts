@@ -3,12 +3,14 @@
  * the records written after the checkpoint are read.
  *
  * A stale or foreign checkpoint is never used, whatever happened to either file. The checkpoint stores the digest
- * (count and checksum sum) of all records up to its revision. The database stores the digest of all its records with
- * every transaction, and is verified against it before it is opened. So once the newer records have been read, the two
- * digests show whether the older records are unchanged. Nothing is served before that. The cases are:
+ * (count and checksum sum) of all records ever written up to its revision, including those since removed. The database
+ * stores the same digest with every transaction. So once the newer records have been read, the two digests show whether
+ * both files have the same older records, and whether the newer ones are complete. Nothing is served before that. The
+ * cases are:
  * - A different, restored or converted database, or an older copy of this one: it holds different records.
- * - A compaction since the checkpoint: records are missing. (One that has not deleted any records yet is harmless. It
- *   restarts after startup and drops the remaining revisions from the index.)
+ * - A compaction that has removed only older records: the checkpoint is valid. It may hold revisions that can no longer be
+ *   read, until the next compaction drops them.
+ * - A compaction that has removed newer records: they are missing from the sum.
  * - A defragmentation, or a peer's snapshot, that left the same records: the index is the same, so it is still valid.
  * - A crash while writing: the file is renamed into place only when complete, and its length and checksums catch the
  *   rest.
@@ -18,8 +20,7 @@
  *
  * Lease attachments are captured while entries are being applied, so they may be newer than the revision. Replaying the
  * newer records corrects them, which requires the database to have reached the entry `consistentIndex`. Attachments
- * of keys that did not exist at the revision are ignored: a compaction can remove all records of such a key without
- * affecting the digest, which leaves nothing to replay.
+ * of keys that did not exist at the revision are ignored: replaying their records attaches them, if they still exist.
  *
  * Layout, in native byte order: a header of a few doubles; the index image (`key-index-image.ts`); and the attached
  * keys, each as the two halves of its lease ID, its length and its bytes. The last two parts consist of chunks, each
@@ -56,7 +57,7 @@ export class CheckpointError extends Error {
 /** Identifies the state of the store that a key index checkpoint was taken of. */
 interface CheckpointState {
   readonly revision: number;
-  /** Count and checksum sum of all `key` bucket records up to the revision. */
+  /** Count and checksum sum of all records that were written up to the revision. */
   readonly records: RecordsDigest;
 }
 

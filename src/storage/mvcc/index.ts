@@ -24,7 +24,7 @@
  * To compact, call `store.compact(revision)` during an entry. Then, between entries, call `beginCompaction`, run the
  * steps of the `Compaction`, and call `endCompaction`.
  */
-export { Compaction, CompactionStep } from "./compaction.js";
+export { Compaction } from "./compaction.js";
 export {
   RevisionStatus,
   type ChangeListener,

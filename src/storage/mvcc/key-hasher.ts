@@ -2,12 +2,19 @@
  * The running hash of a HashKV: selects the records to include and computes their CRC-32C. Compaction also uses it to
  * hash the records that it scans.
  */
-import { Bucket, writeRevisionKey, type RecordVisitor } from "../backend/index.js";
+import {
+  Bucket,
+  revisionKeyBytes,
+  tombstoneKeyBytes,
+  writeRevisionKey,
+  type RecordSummary,
+  type RecordVisitor,
+} from "../backend/index.js";
+import { combineCrcs } from "./crc-combine.js";
 import type { RevisionSet } from "./key-index.js";
 
 /** Bytes buffered per call of the native CRC function. */
 const bufferBytes = 256 << 10;
-const keyBytesMax = 18;
 
 export interface HashRules {
   /** Records at or below this revision are included only if they are in `keep`. */
@@ -38,11 +45,18 @@ export class KeyHasher implements RecordVisitor {
 
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
     if (!this.#isIncluded(main, sub, tombstone)) return;
-    const needed = keyBytesMax + end - start;
+    const needed = tombstoneKeyBytes + end - start;
     if (this.#length + needed > this.#buffer.length) this.#ensureCapacity(needed);
     const at = writeRevisionKey(this.#view, this.#buffer, this.#length, main, sub, tombstone);
     this.#buffer.set(bytes.subarray(start, end), at);
     this.#length = at + end - start;
+  }
+
+  /** Like `visit`. A record's checksum is the CRC of the same bytes that the hash covers. */
+  addSummary({ main, sub, tombstone, checksum, valueBytes }: RecordSummary): void {
+    if (!this.#isIncluded(main, sub, tombstone)) return;
+    this.#flush();
+    this.#crc = combineCrcs(this.#crc, checksum, (tombstone ? tombstoneKeyBytes : revisionKeyBytes) + valueBytes);
   }
 
   #isIncluded(main: number, sub: number, tombstone: boolean): boolean {

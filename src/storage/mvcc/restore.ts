@@ -2,7 +2,14 @@
  * Restores the key index in time slices, either from all records of the `key` bucket or from a key index checkpoint and
  * the records after it. Also determines the current and compaction revisions.
  */
-import { Bucket, checksumsModulus, metaKey, RevisionKeyReader, type RecordVisitor } from "../backend/index.js";
+import {
+  Bucket,
+  checkDigest,
+  checksumsModulus,
+  metaKey,
+  RevisionKeyReader,
+  type RecordVisitor,
+} from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
 import type { MvccStoreOptions } from "./store-options.js";
 import { CheckpointError, type IndexCheckpoint } from "./index-checkpoint.js";
@@ -56,7 +63,10 @@ class IndexBuilder implements RecordVisitor {
 
 /** Builds the index from all records. Returns the main revision of the last record, or 0 if there is none. */
 export async function restoreIndex(index: KeyIndex, options: HistoryOptions): Promise<number> {
-  return (await addRecords(index, options, 0)).lastMain;
+  const { backend } = options;
+  const { count, sum, lastMain } = await addRecords(index, options, 0);
+  if (backend.isUnverified === true) checkDigest({ count, sum }, backend.recordsDigest!());
+  return lastMain;
 }
 
 /**
@@ -76,9 +86,9 @@ export async function restoreFrom(
   if (keyLeases !== undefined) await checkpoint.attach(index, keyLeases, yieldNow);
   const { revision, records } = checkpoint;
   const { count, sum, lastMain } = await addRecords(index, options, revision);
-  const all = backend.recordsDigest?.();
+  const all = backend.writtenDigest?.();
   if (all?.count !== records.count + count || all.sum !== (records.sum + sum) % checksumsModulus)
-    throw new CheckpointError("the database holds other records: it was replaced or compacted since the checkpoint");
+    throw new CheckpointError("the database holds other records: it was replaced, or compacted beyond the checkpoint");
   return lastMain;
 }
 
@@ -87,6 +97,15 @@ async function addRecords(index: KeyIndex, options: HistoryOptions, after: numbe
   const { backend, keyLeases, yield: yieldNow } = options;
   const builder = new IndexBuilder(index, keyLeases, after);
   const position = { main: after + 1, sub: 0 };
+  if (backend.isUnverified === true) {
+    // Another thread stays one slice ahead. It loads scattered pages faster, and checks them before LMDB follows them.
+    const ahead = { ...position };
+    const verifyNext = (): Promise<unknown[]> => backend.verifyRecords!(ahead, slice);
+    for (let { length: records } = await verifyNext(); records > 0;) {
+      const scan = async (): Promise<boolean> => backend.scanRecords(position, { records, bytes: Infinity }, builder);
+      [{ length: records }] = await Promise.all([verifyNext(), scan()]);
+    }
+  }
   while (backend.scanRecords(position, slice, builder)) await yieldNow();
   return builder;
 }

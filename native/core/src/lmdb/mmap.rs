@@ -17,7 +17,9 @@ pub struct Mmap {
     length: usize,
     /// Keeps the file open, because some file systems detect that a file is in use only by its descriptors. See
     /// `sys::large_files`.
-    _file: Arc<File>,
+    pub file: Arc<File>,
+    /// Whether a page fault also loads the neighboring pages, as it does by default.
+    reads_ahead: bool,
 }
 
 // SAFETY: the memory is only read, and stays mapped until the map is dropped.
@@ -44,7 +46,8 @@ impl Mmap {
             Some(address) if start != libc::MAP_FAILED => Ok(Self {
                 start: address,
                 length,
-                _file: file.clone(),
+                file: file.clone(),
+                reads_ahead: true,
             }),
             _ => Err(io::Error::last_os_error()),
         }
@@ -67,9 +70,22 @@ impl Mmap {
     }
 
     /// Makes a page fault load only its own page.
-    pub fn disable_read_ahead(&self) {
+    pub fn disable_read_ahead(&mut self) {
+        self.reads_ahead = false;
         // SAFETY: the range is the mapping, and the call is only a hint.
         unsafe { libc::madvise(self.start.as_ptr().cast(), self.length, libc::MADV_RANDOM) };
+    }
+
+    /// Starts loading `bytes`, which must be whole pages of this mapping, unless a page fault would read ahead.
+    pub fn expect_access(&self, bytes: &[u8]) {
+        if self.reads_ahead {
+            return;
+        }
+        for part in bytes.chunks(ADVISE_BYTES) {
+            let start = part.as_ptr().cast_mut().cast();
+            // SAFETY: the range is within the mapping, and the call is only a hint.
+            unsafe { libc::madvise(start, part.len(), libc::MADV_WILLNEED) };
+        }
     }
 
     /// Starts asynchronous read-ahead of the `length` bytes after `bytes`, which must be part of this mapping.

@@ -6,6 +6,7 @@
 //! modifies nothing and ignores transactions, so nothing may write to the file while it runs.
 //!
 //! Usage: optionally call [`start_check`] to begin on a background thread, and then [`verify_file`] to get the result.
+//! [`verify_without_records`] leaves out the records, which `reads::Verification` can check while the file is in use.
 //!
 //! * `records.rs` reads individual records while LMDB has the file open, and `prefetch.rs` loads one into the page
 //!   cache.
@@ -26,6 +27,7 @@ mod crc;
 mod digest;
 mod mmap;
 mod page;
+mod page_runs;
 mod prefetch;
 pub mod reads;
 mod records;
@@ -122,7 +124,7 @@ pub fn start_check(path: &Path) -> io::Result<()> {
     let checked = file.clone();
     let check = thread::Builder::new()
         .name("check".into())
-        .spawn(move || check_file(&checked))?;
+        .spawn(move || check_file(&checked, true))?;
     *lock(&PENDING_CHECK) = Some(PendingCheck { file, check });
     Ok(())
 }
@@ -140,10 +142,18 @@ pub fn verify_file(path: &Path) -> Result<VerifiedFile, LmdbError> {
             return check.join().expect("a panic aborts the process");
         }
     }
-    check_file(&file)
+    check_file(&file, true)
 }
 
-fn check_file(file: &File) -> Result<VerifiedFile, LmdbError> {
+/// Verifies everything except the leaves and overflow pages of the `key` bucket, which are nearly all of a large file.
+///
+/// # Errors
+/// As for `verify_file`.
+pub fn verify_without_records(path: &Path) -> Result<(), LmdbError> {
+    check_file(&File::open(path)?, false).map(drop)
+}
+
+fn check_file(file: &File, reads_records: bool) -> Result<VerifiedFile, LmdbError> {
     let meta = Meta::choose(file)?;
     let mut walk = TreeWalker::new(file, &meta)?;
     let mut buckets: Vec<(Vec<u8>, Tree)> = Vec::new();
@@ -156,7 +166,11 @@ fn check_file(file: &File) -> Result<VerifiedFile, LmdbError> {
     let checks = read_checks(&mut walk, &buckets)?;
     let mut checked = VerifiedFile::default();
     for (name, tree) in buckets.iter().filter(|(name, _)| name != CHECKS) {
-        check_bucket(&mut walk, name, tree, &checks, &mut checked)?;
+        if name == b"key" && !reads_records {
+            walk.branches("key", tree)?;
+        } else {
+            check_bucket(&mut walk, name, tree, &checks, &mut checked)?;
+        }
     }
     walk.check_free_pages(&meta.free)?;
     Ok(checked)

@@ -224,6 +224,7 @@ pub struct Node<'a> {
 }
 
 /// The location of a leaf node's value.
+#[derive(Clone, Copy)]
 pub enum ValueLocation<'a> {
     Inline(&'a [u8]),
     Tree(&'a [u8]),

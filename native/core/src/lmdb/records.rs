@@ -38,8 +38,9 @@ type RecordVisit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<(), LmdbError> + 'v;
 pub struct RecordFile {
     file: Arc<File>,
     map: Mutex<Option<Arc<Mmap>>>,
-    /// Whether a page fault also loads the neighboring pages, as it does by default.
-    pub reads_ahead: bool,
+    /// Size that the page cache can reach. In a file that may outgrow it, a page fault loads no neighboring pages,
+    /// because they would evict more than they gain.
+    pub cache_bytes: usize,
 }
 
 /// A view of all records as of one transaction.
@@ -72,7 +73,7 @@ impl RecordFile {
         Ok(Self {
             file: Arc::new(File::open(path)?),
             map: Mutex::default(),
-            reads_ahead: true,
+            cache_bytes: usize::MAX,
         })
     }
 
@@ -116,12 +117,11 @@ impl RecordFile {
         if let Some(map) = cached.as_ref().filter(|map| map.length() >= length) {
             return Ok(map.clone());
         }
-        let map = Arc::new(Mmap::new(&self.file, (2 * length).max(MAP_BYTES_MIN))?);
-        if !self.reads_ahead {
+        let mut map = Mmap::new(&self.file, (2 * length).max(MAP_BYTES_MIN))?;
+        if map.length() > self.cache_bytes {
             map.disable_read_ahead();
         }
-        *cached = Some(map.clone());
-        Ok(map)
+        Ok(cached.insert(Arc::new(map)).clone())
     }
 }
 
@@ -168,7 +168,11 @@ impl Records {
         let lookups = &mut all[..revisions.len()];
         for (i, (lookup, &(main, sub))) in lookups.iter_mut().zip(revisions).enumerate() {
             lookup.key = key_of((main, sub));
+            let previous = finder.leaf;
             lookup.page = finder.leaf_of(self, main, &lookup.key).map_err(|_| i)?;
+            if lookup.page != previous {
+                self.pages.expect_access(lookup.page, 1);
+            }
         }
         for (i, lookup) in lookups.iter_mut().enumerate() {
             lookup.leaf = Some(self.pages.page(lookup.page, true).map_err(|_| i)?);
@@ -176,11 +180,18 @@ impl Records {
         for (lookup, &(main, _)) in lookups.iter_mut().zip(revisions) {
             lookup.slot = lookup.leaf.map_or(0, |leaf| likely_slot(&leaf, main));
         }
+        let mut locations = [ValueLocation::Inline(&[]); LOOKUP_BATCH_SIZE];
+        for (i, lookup) in lookups.iter().enumerate() {
+            locations[i] = locate(lookup).map_err(|_| i)?;
+            if let ValueLocation::Overflow { page, bytes } = locations[i] {
+                self.pages.expect_access(page, self.pages.count_for(bytes));
+            }
+        }
         let mut found = [StoredRecord::default(); LOOKUP_BATCH_SIZE];
         for (i, lookup) in lookups.iter().enumerate() {
             found[i] = StoredRecord {
                 key: lookup.key,
-                bytes: self.stored(lookup).map_err(|_| i)?,
+                bytes: self.pages.value(&locations[i]).map_err(|_| i)?,
             };
         }
         Ok(found)
@@ -195,22 +206,40 @@ impl Records {
         }
     }
 
-    /// Returns the stored value, including its checksum.
-    fn stored<'r>(&'r self, lookup: &Lookup<'r>) -> Result<&'r [u8], LmdbError> {
-        let Some(leaf) = lookup.leaf else {
-            return corrupt("no leaf page for the record");
-        };
-        let node = match node_of(&leaf, lookup)? {
-            Some(node) => node,
-            None => return corrupt("record not found"),
-        };
-        match node.value_location() {
-            Some(location) => self.pages.value(&location),
-            None => corrupt(format!(
-                "a node of page {} extends past the end of the page",
-                leaf.number
-            )),
+    pub(super) fn file(&self) -> &File {
+        &self.pages.map.file
+    }
+
+    pub(super) fn page_bytes(&self) -> usize {
+        self.pages.page_bytes
+    }
+
+    /// Returns the file offset of page `number`. Fails unless `count` pages exist there.
+    pub(super) fn offset_of(&self, number: u64, count: usize) -> Result<u64, LmdbError> {
+        self.pages.bytes(number, count)?;
+        Ok(number * self.pages.page_bytes as u64)
+    }
+
+    /// Returns the numbers of up to `count` consecutive leaves, starting with the one where `from` belongs. Reads only
+    /// branch pages.
+    pub(super) fn leaves_from(&self, from: Revision, count: usize) -> Result<Vec<u64>, LmdbError> {
+        let key = key_of(from);
+        let mut pages = Vec::from_iter(self.tree.root);
+        for _ in 1..self.tree.depth {
+            let mut children = Vec::new();
+            for number in pages {
+                if children.len() == count {
+                    break;
+                }
+                let branch = self.pages.page(number, false)?;
+                let first = first_greater(&branch, from.0, &key, 1)? - 1;
+                for i in (first..branch.node_count()).take(count - children.len()) {
+                    children.push(branch.node(i)?.child());
+                }
+            }
+            pages = children;
         }
+        Ok(pages)
     }
 
     /// Returns the bucket digests that the same transaction stored, still followed by their checksum. They differ from
@@ -393,16 +422,21 @@ impl Pages {
             ValueLocation::Inline(value) => Ok(value),
             ValueLocation::Tree(_) => corrupt("a record is a tree"),
             ValueLocation::Overflow { page, bytes } => {
-                let pages = (HEADER_BYTES + bytes).div_ceil(self.page_bytes);
-                let all = self.bytes(page, pages)?;
-                let header = Page::parse(all, page)?;
-                if header.kind != Kind::Overflow || header.overflow_page_count() < pages as u64 {
-                    return corrupt(format!(
-                        "page {page} is not an overflow page for a value of {bytes} bytes"
-                    ));
-                }
-                Ok(&all[HEADER_BYTES..HEADER_BYTES + bytes])
+                let all = self.bytes(page, self.count_for(bytes))?;
+                overflow_value(all, page, bytes, self.page_bytes)
             }
+        }
+    }
+
+    /// Returns the number of overflow pages that a value of this length needs.
+    fn count_for(&self, bytes: usize) -> usize {
+        (HEADER_BYTES + bytes).div_ceil(self.page_bytes)
+    }
+
+    /// Announces that these pages are about to be read, so that the disk reads of several lookups overlap.
+    fn expect_access(&self, number: u64, count: usize) {
+        if let Ok(bytes) = self.bytes(number, count) {
+            self.map.expect_access(bytes);
         }
     }
 
@@ -485,6 +519,41 @@ pub fn key_of((main, sub): Revision) -> [u8; KEY_BYTES] {
     key[..8].copy_from_slice(&main.to_be_bytes());
     key[9..].copy_from_slice(&sub.to_be_bytes());
     key
+}
+
+/// Decodes the main and sub revision from a record's key.
+pub fn revision_of(key: &[u8]) -> Option<Revision> {
+    let main = key.get(..8)?.try_into().ok()?;
+    let sub = key.get(9..KEY_BYTES)?.try_into().ok()?;
+    Some((u64::from_be_bytes(main), u64::from_be_bytes(sub)))
+}
+
+/// Returns the value of `bytes` bytes in `pages`, which are the overflow pages from page `number` on.
+pub fn overflow_value(
+    pages: &[u8],
+    number: u64,
+    bytes: usize,
+    page_bytes: usize,
+) -> Result<&[u8], LmdbError> {
+    let header = Page::parse(pages, number)?;
+    let count = (pages.len() / page_bytes) as u64;
+    if header.kind != Kind::Overflow || header.overflow_page_count() < count {
+        return corrupt(format!(
+            "page {number} is not an overflow page for a value of {bytes} bytes"
+        ));
+    }
+    Ok(&pages[HEADER_BYTES..HEADER_BYTES + bytes])
+}
+
+/// Returns the location of the value that a lookup has found.
+fn locate<'r>(lookup: &Lookup<'r>) -> Result<ValueLocation<'r>, LmdbError> {
+    let Some(leaf) = lookup.leaf else {
+        return corrupt("no leaf page for the record");
+    };
+    match node_of(&leaf, lookup)?.and_then(|node| node.value_location()) {
+        Some(location) => Ok(location),
+        None => corrupt(format!("page {} does not hold the record", leaf.number)),
+    }
 }
 
 /// Estimates a record's slot by interpolating between the leaf's first and last revisions. Revisions are consecutive

@@ -174,6 +174,37 @@ impl<'f> TreeWalker<'f> {
         progress.finish()
     }
 
+    /// Checks a tree's branch pages, and that they refer to as many distinct leaves as its descriptor says. Reads no leaf.
+    pub fn branches(&mut self, name: &str, tree: &Tree) -> Result<(), LmdbError> {
+        let mut progress = TreeProgress::new(name, tree)?;
+        if let Some(root) = tree.root {
+            self.walk_branches(&mut progress, root, 1)?;
+        }
+        progress.found.overflows = tree.overflows;
+        progress.found.entries = tree.entries;
+        progress.finish()
+    }
+
+    fn walk_branches(
+        &mut self,
+        progress: &mut TreeProgress,
+        number: u64,
+        depth: u16,
+    ) -> Result<(), LmdbError> {
+        if depth == progress.tree.depth {
+            progress.found.leaves += 1;
+            return self.mark_reached(number, 1);
+        }
+        for child in self.children(progress, number)? {
+            if let Some(key) = child.key {
+                progress.check_separator(&key)?;
+                progress.last_key = Some(key);
+            }
+            self.walk_branches(progress, child.page, depth + 1)?;
+        }
+        Ok(())
+    }
+
     /// Computes the digest of a tree's entries. A tree with branches is read by one thread per core.
     pub fn digest(&mut self, name: &str, tree: &Tree, add: &Add) -> Result<Digest, LmdbError> {
         let threads = match tree.depth {
@@ -223,18 +254,18 @@ impl<'f> TreeWalker<'f> {
         Ok(digest)
     }
 
-    /// Returns the children of the root, which must be a branch.
+    /// Returns the children of a page, which must be a branch.
     fn children(
         &mut self,
         progress: &mut TreeProgress,
-        root: u64,
+        number: u64,
     ) -> Result<Vec<Child>, LmdbError> {
-        self.mark_reached(root, 1)?;
-        let bytes = self.read_tree_page(root)?;
-        let page = Page::parse(&bytes, root)?;
+        self.mark_reached(number, 1)?;
+        let bytes = self.read_tree_page(number)?;
+        let page = Page::parse(&bytes, number)?;
         if page.kind != Kind::Branch || page.node_count() == 0 {
             return corrupt(format!(
-                "page {root} of bucket \"{}\" has the unexpected type {:?}",
+                "page {number} of bucket \"{}\" has the unexpected type {:?}",
                 progress.name, page.kind
             ));
         }

@@ -2,6 +2,7 @@
 //! `src/storage/mvcc/key-hasher.ts`.
 
 use super::{CorruptRecord, Read, ReadStep, submit, thread_count};
+use crate::lmdb::records::revision_of;
 use crate::lmdb::{KEY_BYTES, Records, Subtree};
 use crate::queue::mailbox::Mailbox;
 use crate::sync::lock;
@@ -163,13 +164,6 @@ impl HashRules {
         let is_tombstone = key.len() > KEY_BYTES;
         Some(is_kept && !(age == 0 && is_tombstone))
     }
-}
-
-/// Decodes the main and sub revision from a record's key.
-fn revision_of(key: &[u8]) -> Option<(u64, u64)> {
-    let main = key.get(..8)?.try_into().ok()?;
-    let sub = key.get(9..KEY_BYTES)?.try_into().ok()?;
-    Some((u64::from_be_bytes(main), u64::from_be_bytes(sub)))
 }
 
 #[cfg(test)]

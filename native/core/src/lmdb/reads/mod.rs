@@ -16,6 +16,7 @@ mod range_stream;
 mod record_refs;
 mod response;
 mod sort;
+mod verify;
 
 pub use hash::{HashKvRead, HashRules, KeptRevisionSet};
 pub use prefetch::major_page_faults;
@@ -23,6 +24,7 @@ pub use range_stream::{FramedBuffer, FramingRead};
 pub use record_refs::RecordRefs;
 pub use response::{RangeResponse, Slice};
 pub use sort::SortOrder;
+pub use verify::{Summaries, Verification};
 
 use crate::lmdb::Prefetch;
 use crate::queue::mailbox::Mailbox;
