@@ -196,6 +196,8 @@ export class Calls {
   readonly #streams: RangeStreams;
   readonly #largeRanges: LargeRangeReader;
   readonly prefetcher: Prefetcher;
+  /** IDs of the calls that wait for a prefetch. */
+  readonly #prefetching = new Set<number>();
   readonly #leases: LeaseResponder;
   readonly #auth: AuthResponder;
   readonly #permissions: Permissions;
@@ -452,7 +454,7 @@ export class Calls {
   /** Defers the current read until its records have been read from disk. Returns false if it should be served now. */
   #prefetch(handler: "range" | "txn", header: Header): boolean {
     const { authorizer } = this.#options;
-    const { bytes, messageStart, messageEnd, recordStart, recordEnd } = this.#records;
+    const { callId, bytes, messageStart, messageEnd, recordStart, recordEnd } = this.#records;
     if (header.isPrefetched === true || recordEnd - recordStart > prefetchRequestBytesMax) return false;
     const isRange = handler === "range";
     if (isRange) this.#range.read(bytes, messageStart, messageEnd);
@@ -462,10 +464,14 @@ export class Calls {
     if (denial !== null) return false;
     const record = copyOf(bytes, recordStart, recordEnd);
     const prefetched: Header = { ...header, isPrefetched: true };
-    return this.prefetcher.beginRead(isRange ? OpKind.Range : OpKind.Txn, bytes, messageStart, messageEnd, () => {
+    const kind = isRange ? OpKind.Range : OpKind.Txn;
+    const isStarted = this.prefetcher.beginRead(kind, bytes, messageStart, messageEnd, () => {
+      if (!this.#prefetching.delete(callId)) return;
       this.#enqueue(this.#ready, this.#ready.length, prefetched, record, 0, record.length);
       this.#options.wake();
     });
+    if (isStarted) this.#prefetching.add(callId);
+    return isStarted;
   }
 
   #read(method: ReadMethod, callId: number, header: CallsHeader, bytes: Uint8Array, start: number, end: number): void {
@@ -581,6 +587,7 @@ export class Calls {
 
   /** Abandons all work for a call that the client has canceled. */
   #cancel(callId: number): void {
+    this.#prefetching.delete(callId);
     this.#options.writes.cancel(callId);
     this.#options.watches.cancel(callId);
     this.#streams.cancel(callId);

@@ -3,6 +3,7 @@ import { constants, getPriority, setPriority } from "node:os";
 import { platform } from "node:process";
 import type { MessagePort } from "node:worker_threads";
 import { nameThread } from "../platform/base/index.js";
+import { scheduleThisThreadAsBatch } from "../platform/native/index.js";
 
 /**
  * Increments of a job thread's niceness. Only work that no client or peer waits for may run at low priority: on a busy
@@ -13,6 +14,7 @@ export const Niceness = { Normal: 0, Long: 6 } as const;
 /** Called by the entry file of each job thread. The priority cannot be raised again. */
 export function enterJobThread(niceness: number): void {
   nameThread("job");
+  scheduleThisThreadAsBatch();
   // On Linux, PID 0 refers to the calling thread.
   if (platform === "linux" && niceness > 0)
     setPriority(0, Math.min(getPriority(0) + niceness, constants.priority.PRIORITY_LOW));

@@ -119,6 +119,20 @@ test("defragmentation shrinks the file and keeps concurrent writes", async (t) =
   await reopened.close();
 });
 
+test("a defragmentation fails instead of hiding that records are missing", async (t) => {
+  const dbPath = tempDbPath(t);
+  const failures: Error[] = [];
+  const onFatal = (error: Error): void => void failures.push(error);
+  const backend = LmdbBackend.open({ ...lmdbBackendDefaults, dbPath, onFatal, startRebuild: jobs.startRebuild });
+  for (let index = 1; index <= 5; index++) applyEntry(backend, index, 100);
+  await backend.flush();
+  // The wrong checksum leaves a digest that the remaining records do not have.
+  backend.deleteRecord(2, 0, false, { main: 2, sub: 0, tombstone: false, checksum: 1, valueBytes: 100 });
+  const { ino } = statSync(dbPath);
+  await assert.rejects(backend.defragment(), /lost or stale records/);
+  assert.deepEqual([failures.length, statSync(dbPath).ino], [1, ino]);
+});
+
 test("defragments a compressed database repeatedly while a reader keeps the old file open", async (t) => {
   const dbPath = tempDbPath(t);
   await prepareCompressed(dbPath);

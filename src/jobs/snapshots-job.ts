@@ -175,6 +175,8 @@ export class SnapshotsJob {
     open.transfers++;
     const { file, read } = (transfer.isLmdb ? open.reader.pinFile() : null) ?? { file: null, read: open.reader.pin() };
     try {
+      // The LMDB file is sent without being interpreted. A conversion verifies each record, but would not notice a lost one.
+      if (file !== null || open.reader.isUnverified) await read.verifyRecords(() => this.#pause(transfer));
       if (transfer.callId === null) await this.#sendFile(transfer, read, file);
       else await this.#send(transfer, transfer.callId, read);
       return null;
@@ -222,11 +224,7 @@ export class SnapshotsJob {
   /** Sends the database to the main thread, either as the LMDB file itself or converted to a bbolt file. */
   async #sendFile(transfer: Transfer, read: PinnedRead, file: PinnedFile | null): Promise<void> {
     const writer = new SnapshotFileWriter(read);
-    if (file !== null) {
-      // The file is sent without being interpreted. A peer would reject a corrupt one at every attempt.
-      await read.verifyRecords(() => this.#pause(transfer));
-      return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
-    }
+    if (file !== null) return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
     const layout = await this.#size(transfer, writer.size());
     await this.#sendChunks(transfer, writer.stateOf(layout.fileBytes), writer.write(layout));
   }

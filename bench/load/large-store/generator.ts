@@ -49,7 +49,10 @@ export class Generator {
 
   /** Runs a step to completion and returns its output. */
   run(step: "fill" | "list" | "snapshot", flags: Flags, msMax: number): Promise<string> {
-    return runForOutput(this.#program, argumentsOf({ step, ...flags }), msMax);
+    // These clients would run on other machines, so they must not take the CPU from the measured requests.
+    const priority = step === "fill" ? [] : ["nice", "-n", "10"];
+    const [program, ...args] = [...priority, this.#program, ...argumentsOf({ step, ...flags })];
+    return runForOutput(program!, args, msMax);
   }
 
   /** Sends updates while `during` runs, which receives the generator's process ID. `dir` holds a temporary file. */

@@ -107,11 +107,11 @@ class LargeStoreBench {
       for (const values of fileSizeValueBytes) {
         const sizeGB = Math.min(sizeMaxGB, (values * fileSizeKeysMax) / 1e9);
         const filled = await Store.open(this.#dir, system, { sizeGB, members: 1, values }, this.#generator);
-        // Unlike the length of the file, this size excludes space that is allocated in advance.
-        const { dbSize } = await filled.run(() => filled.call("Maintenance/Status"));
+        // etcd extends its file in advance, and the size that etcd-ts reports excludes the padding of large values.
+        const reported = async (): Promise<number> => Number((await filled.call("Maintenance/Status"))["dbSize"]);
+        const bytes = system.format === "etcd" ? await filled.run(reported) : filled.fileBytes;
         filled.remove();
-        readings[`values of ${formatNumber(values, 0)} bytes: file bytes per value byte`] =
-          Number(dbSize) / (sizeGB * 1e9);
+        readings[`values of ${formatNumber(values, 0)} bytes: file bytes per value byte`] = bytes / (sizeGB * 1e9);
       }
       return readings;
     });

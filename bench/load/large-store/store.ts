@@ -95,11 +95,15 @@ export class Store {
       this.#manifest.objects = Number(await generator.run("fill", fill, fillMsMax));
       // A linearizable read returns once the member has applied the whole fill.
       for (const each of this.#members) await this.#callUntilSuccess(each, "KV/Range");
-      await Promise.all(this.#members.map(({ member }) => member!.stop()));
+      await this.stop();
     };
     await this.run(write, { flags: fillFlags });
-    this.wasKilled = false;
     this.evict();
+  }
+
+  /** Shuts the members down. */
+  async stop(): Promise<void> {
+    await Promise.all(this.#members.map(({ member }) => member!.stop()));
   }
 
   /** The flags that tell the generator where the store is and what it holds. */
@@ -148,9 +152,9 @@ export class Store {
         throw error;
       });
     } finally {
+      this.wasKilled = this.#members.some(({ member }) => !member!.hasExited);
       await Promise.all(this.#members.map(({ member }) => member!.kill()));
       for (const { dataDir, member } of this.#members) writeFileSync(`${dataDir}.log`, member!.log.join("\n"));
-      this.wasKilled = true;
     }
   }
 
@@ -187,6 +191,12 @@ export class Store {
   async revision(): Promise<number> {
     const { header } = await this.call("KV/Range", { key: probeKey, serializable: true });
     return Number((header as JsonObject)["revision"]);
+  }
+
+  /** Makes etcd-ts verify its database before it serves, as opposed to during the measurement that follows. */
+  verifyAtStart(): void {
+    if (this.#system.format === "etcd") return;
+    for (const each of this.#members) writeFileSync(`${databasePath(each)}.unverified`, "");
   }
 
   /** Flushes the file system, and reads the databases into the page cache. */

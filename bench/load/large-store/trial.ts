@@ -65,6 +65,7 @@ export class Trial {
       if (cgroups.length < members) return null;
       // A page that is already cached would not count toward the limit.
       this.#store.evict();
+      this.#store.verifyAtStart();
       return await this.#store.run(() => this.#measureLatency(false), { cgroups });
     } finally {
       this.#store.evict();
@@ -72,13 +73,18 @@ export class Trial {
     }
   }
 
+  /** Times the start after a kill of a member that was under load, and had finished a compaction since its own start. */
   async restart(): Promise<Readings> {
-    const load = (): Promise<unknown> => this.#update(this.#options.rate, () => delay(this.#leadMs));
-    if (!this.#store.wasKilled) await this.#store.run(load);
-    this.#store.evict();
-    return await this.#store.run(async (startMs) => {
-      // The next restart must also have recent writes to recover.
-      await load();
+    const [store, { rate, warmupMs }] = [this.#store, this.#options];
+    const compactAndContinue = async (): Promise<void> => {
+      await delay(this.#leadMs);
+      await this.#compact(await store.revision());
+      await delay(warmupMs);
+    };
+    if (!store.wasKilled) await store.run(() => this.#update(rate, compactAndContinue));
+    store.evict();
+    return await store.run(async (startMs) => {
+      await store.stop();
       return { "cold restart, s": startMs / 1000 };
     });
   }
@@ -133,6 +139,7 @@ export class Trial {
 
   #runWarm(measure: () => Promise<Readings>): Promise<Readings> {
     this.#store.warm();
+    this.#store.verifyAtStart();
     return this.#store.run(measure);
   }
 

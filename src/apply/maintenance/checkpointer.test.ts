@@ -45,7 +45,7 @@ class Member {
   /** Runs whenever the checkpointer yields. By default it applies entries, which change the index being written. */
   onYield = (): void => this.apply(this.prng.below(4));
   now = 0;
-  onSleep = (): void => {};
+  onSleep = (_milliseconds: number): void => {};
   /** Settles when the latest checkpoint has been written. */
   written: Promise<unknown> = Promise.resolve();
   /** Completes the revoke in progress, if any. */
@@ -81,7 +81,7 @@ class Member {
       after: (milliseconds: number, run: () => void) => void this.#timers.push({ at: this.now + milliseconds, run }),
       isBusy: () => this.#finishRevoke !== null,
       yield: () => this.#yield(),
-      sleep: () => tick().then(() => this.onSleep()),
+      sleep: (milliseconds: number) => tick().then(() => this.onSleep(milliseconds)),
       // Every step uses up its time slice.
       clock: { now: () => this.now++ },
       logger: silentLogger,
@@ -266,6 +266,37 @@ test("a checkpoint is used after compactions, but not once a compaction has remo
   await member.backend.close();
 });
 
+test("a checkpoint from before a compaction yields the same hash as the records", async (t) => {
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
+  member.onYield = () => {};
+  const [{ store }, key] = [member.opened, Buffer.from("key/0/child")];
+  member.putKeys(2);
+  store.begin();
+  store.deleteKey(key, 0, key.length);
+  store.put(key, 0, key.length, key, 0, 1, 0, 0);
+  store.end();
+  member.endEntry();
+  await member.checkpointer.end();
+  await member.compact(Infinity, 0);
+  await member.backend.flush();
+  const options = {
+    backend: member.backend,
+    mvcc,
+    leaseTtlMin: 2,
+    hashBasis: 1,
+    verifies: false,
+    logger: silentLogger,
+  };
+  const checkpoint = await loadCheckpoint(new DiskCheckpointFile(member.dbPath), mvcc, silentLogger);
+  const [loaded, built] = [
+    await openStore({ ...options, checkpoint }),
+    await openStore({ ...options, checkpoint: null }),
+  ];
+  assert.equal(loaded.checkpointRevision, 3);
+  assert.deepEqual(await loaded.store.hashKv(3), await built.store.hashKv(3));
+  await member.backend.close();
+});
+
 test("a large store has a usable checkpoint at every step of a compaction", async (t) => {
   const dir = temporaryDirOf(t);
   for (const steps of [1, 3, Infinity]) {
@@ -419,7 +450,7 @@ test("the pause after a checkpoint depends on its work, not on its sleeps", asyn
   await member.backend.close();
 });
 
-test("a checkpoint does not sleep while the shutdown or a compaction is waiting for it", async (t) => {
+test("a checkpoint does not sleep while the shutdown waits for it, and sleeps less while a compaction does", async (t) => {
   const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   member.onYield = () => {};
   const onSleep = (member.onSleep = t.mock.fn());
@@ -430,14 +461,15 @@ test("a checkpoint does not sleep while the shutdown or a compaction is waiting 
 
   const running = await Member.start(member.dbPath, member.prng);
   running.onYield = () => {};
-  const compact = (running.onSleep = t.mock.fn(() => {
+  const compact = (running.onSleep = t.mock.fn((_milliseconds: number) => {
     running.opened.store.compact(2);
     running.endEntry();
   }));
   running.putKeys(3000);
   running.checkpointer.committed();
   await running.written;
-  assert.equal(compact.mock.callCount(), 1);
+  const [first, ...later] = compact.mock.calls.map((call) => call.arguments[0]);
+  assert.deepEqual([first, new Set(later)], [3, new Set([1])]);
   await running.backend.close();
 });
 

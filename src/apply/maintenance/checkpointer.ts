@@ -27,6 +27,8 @@ const throttleFactor = 2;
  */
 const sliceMs = 0.25;
 const sliceSleepMs = 3;
+/** The sleep while a compaction waits for the checkpoint. */
+const hurriedSleepMs = 1;
 /** The pause after a key index checkpoint is at least this many times as long as writing it took, without those sleeps. */
 const pauseFactor = 20;
 /** A member is idle if it has had no requests and nothing to flush for this long. */
@@ -230,12 +232,12 @@ export class Checkpointer {
     while (this.#options.isBusy()) await this.#options.yield();
   }
 
-  /** Sleeps after a slice, or yields without sleeping if the shutdown or a compaction is waiting for the checkpoint. */
+  /** Sleeps after a slice, or yields without sleeping if the shutdown is waiting for the checkpoint. */
   async #throttleCpu(): Promise<void> {
     const { clock, sleep, store, yield: yieldNow } = this.#options;
-    if (this.#isEnding || store.pendingCompactions.length > 0) return await yieldNow();
+    if (this.#isEnding) return await yieldNow();
     const startedAt = clock.now();
-    await sleep(sliceSleepMs);
+    await sleep(store.pendingCompactions.length > 0 ? hurriedSleepMs : sliceSleepMs);
     this.#sleptMs += clock.now() - startedAt;
   }
 

@@ -24,6 +24,11 @@ import { RecordCheck } from "./record-check.js";
 
 const defaultBatchLimit = 1000;
 const defaultSleepMs = 10;
+/**
+ * Further time slices of the key index are spaced out. The kernel makes a thread that never sleeps wait for its share of a
+ * busy CPU, and requests would wait with it.
+ */
+const unpacedIndexSlices = 100;
 /** Limits on the records that are read at once. They bound a time slice, and the disk reads ahead of a WAL sync. */
 const slice = { records: 500, bytes: 1 << 20 };
 
@@ -221,11 +226,12 @@ export class Compactor {
   }
 
   async #compactIndex(compaction: Compaction, epoch: number): Promise<boolean> {
-    const { clock, logger, metrics } = this.#options;
+    const { clock, logger, metrics, sleep } = this.#options;
     logger.info("compact tree index", { revision: compaction.scheduled.revision });
     let milliseconds = 0;
     let more = true;
-    while (more) {
+    for (let slices = 0; more; slices++) {
+      if (slices >= unpacedIndexSlices) await sleep(1);
       if (!(await this.#waitForTurn(epoch))) return false;
       const startedAt = clock.now();
       more = compaction.stepIndex();

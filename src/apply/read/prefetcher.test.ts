@@ -8,7 +8,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { SeededPrng } from "../../platform/base/index.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { ErrCompacted } from "../../proto/errors/index.js";
-import { majorPageFaults, writeThrough } from "../../platform/native/index.js";
+import { CallKind, majorPageFaults, writeThrough } from "../../platform/native/index.js";
 import {
   decodeRangeResponse,
   encodeRangeRequest,
@@ -119,7 +119,9 @@ test("small ranges and read-only transactions are deferred too, but not large ra
   assert.deepEqual(sendRanges(harness, [{ ...range, limit: 20 }]), []);
   harness.accept(callRecord(2, txnMethod!, encodeTxnRequest({ success: [rangeOp({ key: keyOf(5) })] })));
   assert.equal(harness.calls.prefetcher.pending, 21);
-  assert.equal((await laterReplies(harness)).length, 2);
+  harness.accept(callRecord(3, rangeMethod!, encodeRangeRequest({ key: keyOf(6) })));
+  harness.accept(callRecord(3, rangeMethod!, new Uint8Array(0), CallKind.Cancel));
+  assert.equal((await laterReplies(harness)).length, 2, "the canceled call is not served");
 });
 
 test("stops deferring gets after a run of page cache hits", async (t) => {
@@ -147,7 +149,11 @@ test("serves gets directly if they are large or exceed the prefetch limit", asyn
   sendRanges(harness, [get]);
   assert.equal(sendRanges(harness, [{ key: longKey }]).length, 1);
   let immediate = 0;
-  for (let i = 0; i < 4100; i++) immediate += sendRanges(harness, [get]).length;
+  for (let i = 0; i < 4100; i++) {
+    harness.calls.beginTurn();
+    harness.accept(callRecord(i + 1, rangeMethod!, encodeRangeRequest(get)));
+    immediate += harness.takeReplies().length;
+  }
   assert.deepEqual([immediate, harness.calls.pendingCalls], [4, 4096]);
   assert.equal((await laterReplies(harness)).length, 4096);
 });

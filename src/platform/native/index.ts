@@ -106,6 +106,7 @@ export {
   installCrashHandler,
   notifyServiceManager,
   pinSocketToFd,
+  scheduleThisThreadAsBatch,
   scheduleV8AsBatch,
   sendDatagram,
   writeBounded,

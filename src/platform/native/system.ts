@@ -70,6 +70,9 @@ export function scheduleV8AsBatch(): void {
   }
 }
 
+/** Lets the threads of the request pipeline preempt the calling one, which keeps its share of the CPU. */
+export const scheduleThisThreadAsBatch = (): void => native.scheduleAsBatch(0);
+
 /** Maximum time to wait if the service manager's queue is full. */
 const managerWaitMs = 5000;
 

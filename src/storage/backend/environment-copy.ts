@@ -102,8 +102,10 @@ export class EnvironmentCopy {
     await this.#withPinnedRead(async (read) => {
       await this.#copyRecords(read, Infinity);
       for (const bucket of smallBuckets) await this.#copyBucket(read, bucket);
+      await this.#flush();
+      // The copy computes its own digest, which would hide a lost record from every later check.
+      read.checkRecordsDigest(this.#options.into.recordsDigest);
     });
-    await this.#flush();
   }
 
   async #withPinnedRead<T>(work: (read: PinnedRead) => Promise<T>): Promise<T> {

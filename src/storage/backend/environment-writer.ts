@@ -6,6 +6,7 @@
 import { closeSync, fdatasyncSync, openSync } from "node:fs";
 import { assert, bufferBytes, latin1Of } from "../../platform/base/index.js";
 import { writeBack, type LoadedRecords } from "../../platform/native/index.js";
+import type { RecordsDigest } from "./backend.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { checksKey, checksumOf, Digests } from "./checks.js";
@@ -83,6 +84,11 @@ export class EnvironmentWriter {
   /** Bytes buffered in memory for the next `flush`. */
   get bytes(): number {
     return this.#queue.bytes;
+  }
+
+  /** Digest of the records that have been flushed. */
+  get recordsDigest(): RecordsDigest {
+    return this.#digests.of(Bucket.Key);
   }
 
   /** Adds an entry. Set `append` if its key is greater than all others in the bucket. A record may be put only once. */

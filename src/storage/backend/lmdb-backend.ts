@@ -436,11 +436,16 @@ export class LmdbBackend implements Backend {
     try {
       await this.#rebuilder.defragment(inUseOnDisk, pace, { flush: () => this.flush(), swap: () => this.#swap() });
       // The copy lacks the digest of removed records, without which the key index checkpoint does not match.
-      if (this.#digests.removed.count > 0) this.#queue.current();
-      this.commit();
+      if (this.#digests.removed.count > 0) this.#commitDigests();
     } finally {
       this.#compression?.release();
     }
+  }
+
+  #commitDigests(): void {
+    this.#queue.current();
+    this.#outsideEntryNumber = this.#queue.currentNumber;
+    this.commit();
   }
 
   async beginInstall(file: string): Promise<Backend> {

@@ -12,9 +12,19 @@ import {
   type RecordFile,
   type RecordSnapshot,
 } from "../../platform/native/index.js";
-import type { BackendEntry } from "./backend.js";
+import type { BackendEntry, RecordsDigest } from "./backend.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
-import { checksDatabase, checksKey, checksumBytes, checkStored, corruptEntryError, keyText } from "./checks.js";
+import {
+  checkDigest,
+  checksDatabase,
+  checksKey,
+  checksumBytes,
+  checksumsModulus,
+  checkStored,
+  corruptEntryError,
+  Digests,
+  keyText,
+} from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
@@ -23,7 +33,7 @@ import { entriesFromStored, hasNamesAsKeys } from "./long-keys.js";
 import { PinnedFile } from "./pinned-file.js";
 import { verifyOnReaderThread } from "./record-summaries.js";
 import { plainBytesOf, RecordUnpacker } from "./record-unpacker.js";
-import { distrustDatabase } from "./unverified-mark.js";
+import { distrustDatabase, isMarkedUnverified } from "./unverified-mark.js";
 
 /** Iterates over the entries of a bucket and verifies each. The arrays are valid until the next call. */
 export interface PinnedCursor {
@@ -151,9 +161,10 @@ export class PinnedReader {
     for (let tries = 1; ; tries++) {
       this.#root.resetReadTxn();
       const transaction = this.#root.useReadTransaction();
-      const records = this.#recordsOf(transaction);
+      const digests = this.#checks.get(checksKey.digests, { transaction });
+      const records = this.#recordsOf(digests);
       if (records !== null || tries === pinTriesMax)
-        return new PinnedRead(transaction, records, this.#databases, this.#view);
+        return new PinnedRead({ transaction, digests }, records, this.#databases, this.#view);
       transaction.done();
     }
   }
@@ -170,12 +181,11 @@ export class PinnedReader {
     return null;
   }
 
-  #recordsOf(transaction: ReadTransaction): RecordSnapshot | null {
+  #recordsOf(pinned: Uint8Array | undefined): RecordSnapshot | null {
     this.#file ??= openRecordFile(this.#dbPath);
     if (this.isReplaced) return null;
     const newest = this.#file.newest();
     const digests = newest?.digests() ?? null;
-    const pinned = this.#checks.get(checksKey.digests, { transaction });
     if (digests !== null && pinned !== undefined && Buffer.compare(digests, pinned) === 0) return newest;
     newest?.release();
     return null;
@@ -187,6 +197,11 @@ export class PinnedReader {
    */
   dropMappedPages(): void {
     dropMappedPages(this.#dbPath, this.#inode);
+  }
+
+  /** True while the member has not verified the records since its start. */
+  get isUnverified(): boolean {
+    return isMarkedUnverified(this.#dbPath);
   }
 
   /** Called after a read has found corruption, so that the next start verifies everything. */
@@ -209,18 +224,21 @@ export class PinnedRead {
    */
   readonly records: RecordSnapshot | null;
   readonly #transaction: ReadTransaction;
+  /** The stored form of the commit's digests. */
+  readonly #digests: Uint8Array | undefined;
   readonly #databases: ReadonlyMap<Bucket, EntryDatabase>;
   readonly #view: EntryView;
   readonly #cursors = new Set<LmdbEntryCursor>();
   #released = false;
 
   constructor(
-    transaction: ReadTransaction,
+    { transaction, digests }: { transaction: ReadTransaction; digests: Uint8Array | undefined },
     records: RecordSnapshot | null,
     databases: ReadonlyMap<Bucket, EntryDatabase>,
     view: EntryView,
   ) {
     this.records = records;
+    this.#digests = digests;
     this.#transaction = transaction;
     this.#databases = databases;
     this.#view = view;
@@ -260,12 +278,25 @@ export class PinnedRead {
     return undefined;
   }
 
+  /** Throws `StoreCorruptError` unless `found` is the digest that this commit stored for its records. */
+  checkRecordsDigest(found: RecordsDigest): void {
+    const stored = this.#digests;
+    if (stored !== undefined) checkStored(checksDatabase, checksKey.digests, stored, stored.length);
+    checkDigest(found, Digests.decode(stored?.subarray(0, -checksumBytes)).of(Bucket.Key));
+  }
+
   /** Verifies all records, and awaits `between` after each slice of them. Rejects with `StoreCorruptError`. */
   async verifyRecords(between: () => Promise<void>): Promise<void> {
     if (this.records === null) return;
-    const [reads, position] = [new RecordReads(), { main: 0, sub: 0 }];
+    const [reads, position, found] = [new RecordReads(), { main: 0, sub: 0 }, { count: 0, sum: 0 }];
     try {
-      while ((await verifyOnReaderThread(reads, this.records, position, verificationSlice)).length > 0) await between();
+      for (;;) {
+        const records = await verifyOnReaderThread(reads, this.records, position, verificationSlice);
+        if (records.length === 0) return this.checkRecordsDigest(found);
+        found.count += records.length;
+        for (const { checksum } of records) found.sum = (found.sum + checksum) % checksumsModulus;
+        await between();
+      }
     } finally {
       reads.close();
     }

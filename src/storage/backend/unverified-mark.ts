@@ -15,7 +15,11 @@ const markPath = (dbPath: string): string => `${dbPath}.unverified`;
 /** Returns whether the records of the database, which may not exist, can be verified after it has been opened. */
 export function canDeferVerification(dbPath: string): boolean {
   const bytes = statSync(dbPath, { throwIfNoEntry: false })?.size ?? 0;
-  return bytes >= largeDatabaseBytes && !existsSync(markPath(dbPath));
+  return bytes >= largeDatabaseBytes && !isMarkedUnverified(dbPath);
+}
+
+export function isMarkedUnverified(dbPath: string): boolean {
+  return existsSync(markPath(dbPath));
 }
 
 /** Makes the next start verify all records. Returns false if the mark cannot be created, as on a full disk. */

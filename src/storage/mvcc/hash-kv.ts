@@ -43,7 +43,8 @@ async function tryHash(
   const upTo = revision === 0 ? currentRevision : revision;
   // If the store was never compacted, no record is filtered out, so skip collecting the revisions that survive
   // compaction.
-  const scan = compactRevision > 0 ? index.keep(upTo) : undefined;
+  // An index that was loaded from a checkpoint may still hold what the last compaction has dropped.
+  const scan = compactRevision > 0 ? index.keep(upTo, upTo === compactRevision) : undefined;
   while (scan?.step(keysPerSlice) === true) {
     await options.yield();
     if (isStale()) return undefined;

@@ -222,14 +222,14 @@ export class GenerationTable {
 
   /**
    * Adds the revision that etcd's compaction at `atMain` would keep to `available`, unless it is a tombstone. Changes
-   * nothing.
+   * nothing. With `isCompacted`, the result is as if that compaction had already run on this index.
    */
-  keep(id: number, atMain: number, available: RevisionSet): void {
+  keep(id: number, atMain: number, available: RevisionSet, isCompacted: boolean): void {
     const record = this.#oldestKept(id, atMain);
     if (record === 0) return;
     const older = this.#older(record);
     // If a transaction at `atMain` deleted the key and put it again, etcd keeps only the tombstone.
-    if (older !== 0 && this.#newestMain(older) === atMain) return;
+    if (!isCompacted && older !== 0 && this.#newestMain(older) === atMain) return;
     if (this.#newestMain(record) <= atMain) {
       if (!this.isClosed(record)) available.add(this.#newestMain(record), this.#newestSub(record));
     } else if (this.#findInHistory(record, atMain) >= 0) {

@@ -29,6 +29,7 @@ export class KeyIndexScan {
   readonly #parts: KeyIndexParts;
   readonly #atRevision: number;
   readonly #drop: boolean;
+  readonly #isCompacted: boolean;
   /** The first key not yet handled. */
   #position: Uint8Array = new Uint8Array(0);
   #positionLength = 0;
@@ -41,10 +42,15 @@ export class KeyIndexScan {
    * Compacts the key index if `drop` is set. Otherwise only collects the revisions that a compaction would keep, for
    * HashKV.
    */
-  constructor(parts: KeyIndexParts, atRevision: number, drop: boolean) {
+  constructor(
+    parts: KeyIndexParts,
+    atRevision: number,
+    { drop, isCompacted }: { drop: boolean; isCompacted: boolean },
+  ) {
     this.#parts = parts;
     this.#atRevision = atRevision;
     this.#drop = drop;
+    this.#isCompacted = isCompacted;
     // Each key adds at most one revision, and keys created later add none.
     this.available = new RevisionSet(parts.tree.size);
   }
@@ -89,7 +95,7 @@ export class KeyIndexScan {
     const { tree, records } = this.#parts;
     const count = tree.nodes.count(leaf);
     for (let slot = firstSlot; slot < count; slot++) {
-      records.keep(tree.nodes.value(leaf, slot), this.#atRevision, this.available);
+      records.keep(tree.nodes.value(leaf, slot), this.#atRevision, this.available, this.#isCompacted);
     }
     return 0;
   }

@@ -176,15 +176,15 @@ export class KeyIndex {
    * collects the revisions ≤ `atRevision` that the physical compaction must keep.
    */
   compaction(atRevision: number): KeyIndexScan {
-    return new KeyIndexScan(this, atRevision, true);
+    return new KeyIndexScan(this, atRevision, { drop: true, isCompacted: false });
   }
 
   /**
    * Starts a scan that collects, for HashKV, the revisions that a compaction at `atRevision` would keep. The index is
    * not changed.
    */
-  keep(atRevision: number): KeyIndexScan {
-    return new KeyIndexScan(this, atRevision, false);
+  keep(atRevision: number, isCompacted = false): KeyIndexScan {
+    return new KeyIndexScan(this, atRevision, { drop: false, isCompacted });
   }
 
   /** Adds a tombstone to a key in the leaf found by the last `descend`. Returns false if the key does not exist. */

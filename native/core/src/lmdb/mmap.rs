@@ -19,7 +19,7 @@ pub struct Mmap {
     /// `sys::large_files`.
     pub file: Arc<File>,
     /// Whether a page fault also loads the neighboring pages, as it does by default.
-    reads_ahead: bool,
+    pub reads_ahead: bool,
 }
 
 // SAFETY: the memory is only read, and stays mapped until the map is dropped.

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+#[cfg(target_os = "linux")]
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 
@@ -52,6 +53,7 @@ impl PageRuns {
 }
 
 /// Fills `into` without waiting for the disk. Returns false if that is not possible.
+#[cfg(target_os = "linux")]
 fn read_cached(file: &File, into: &mut [u8], at: u64) -> bool {
     let vector = libc::iovec {
         iov_base: into.as_mut_ptr().cast(),
@@ -63,8 +65,17 @@ fn read_cached(file: &File, into: &mut [u8], at: u64) -> bool {
     read.cast_unsigned() == into.len()
 }
 
+#[cfg(target_os = "linux")]
 fn start_reading(file: &File, run: &Range<u64>) {
     let (at, length) = (run.start.cast_signed(), (run.end - run.start).cast_signed());
     // SAFETY: the arguments are integers, and the call is only a hint.
     unsafe { libc::posix_fadvise(file.as_raw_fd(), at, length, libc::POSIX_FADV_WILLNEED) };
 }
+
+#[cfg(not(target_os = "linux"))]
+fn read_cached(_: &File, _: &mut [u8], _: u64) -> bool {
+    false
+}
+
+#[cfg(not(target_os = "linux"))]
+fn start_reading(_: &File, _: &Range<u64>) {}

@@ -220,6 +220,12 @@ impl Records {
         Ok(number * self.pages.page_bytes as u64)
     }
 
+    /// Fails unless page `page` starts the overflow pages of a value of this length.
+    pub(super) fn check_overflow(&self, page: u64, bytes: usize) -> Result<(), LmdbError> {
+        let location = ValueLocation::Overflow { page, bytes };
+        self.pages.value(&location).map(drop)
+    }
+
     /// Returns the numbers of up to `count` consecutive leaves, starting with the one where `from` belongs. Reads only
     /// branch pages.
     pub(super) fn leaves_from(&self, from: Revision, count: usize) -> Result<Vec<u64>, LmdbError> {
@@ -440,6 +446,22 @@ impl Pages {
         }
     }
 
+    /// Announces the pages to which `page` refers.
+    fn expect_children(&self, page: &Page) {
+        if self.map.reads_ahead {
+            return;
+        }
+        for node in (0..page.node_count()).filter_map(|i| page.node(i).ok()) {
+            match (page.kind, node.value_location()) {
+                (Kind::Branch, _) => self.expect_access(node.child(), 1),
+                (_, Some(ValueLocation::Overflow { page, bytes })) => {
+                    self.expect_access(page, self.count_for(bytes));
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// Visits the entries of a tree in order.
     fn visit_tree<'p>(&'p self, tree: &Tree, visit: &mut Visit<'_, 'p>) -> Result<(), LmdbError> {
         match tree.root {
@@ -456,6 +478,7 @@ impl Pages {
         visit: &mut Visit<'_, 'p>,
     ) -> Result<bool, LmdbError> {
         let page = self.page(number, levels <= 1)?;
+        self.expect_children(&page);
         for i in 0..page.node_count() {
             let node = page.node(i)?;
             let should_continue = match (page.kind, node.value_location()) {

@@ -18,7 +18,7 @@ pub fn niceness() -> i32 {
 /// Time slice of a batch thread. It is longer than the kernel's default, which is at most 3 ms.
 const BATCH_SLICE: Duration = Duration::from_millis(10);
 
-/// Lets other threads run ahead of the given one, without reducing its share of the CPU. With `SCHED_BATCH`, it preempts
+/// Lets other threads run ahead of the given one (0 is the caller), without reducing its share of the CPU. With `SCHED_BATCH`, it preempts
 /// no thread when it wakes. Since Linux 6.12, its long time slice also lets waking threads preempt it.
 ///
 /// The niceness is kept, as is any policy that the operator has set. If the kernel refuses, nothing changes.

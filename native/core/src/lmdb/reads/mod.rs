@@ -79,16 +79,18 @@ struct ThreadPool {
     name: &'static str,
     target_size: fn() -> usize,
     niceness: Option<i32>,
+    /// Whether the threads compute for long enough that those of the request pipeline must be able to preempt them.
+    is_batch: bool,
     count: AtomicUsize,
     tasks: Mutex<VecDeque<Task>>,
     task_available: Condvar,
 }
 
-static READERS: ThreadPool = ThreadPool::new("read", thread_count, Some(NICENESS));
+static READERS: ThreadPool = ThreadPool::new("read", thread_count, Some(NICENESS), true);
 /// Separate threads, because a thread cannot regain its priority.
-static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_count, None);
+static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_count, None, true);
 static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
-static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, None);
+static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, None, false);
 
 /// Queues a read. On completion, `completions` receives `number` and the result.
 pub fn submit(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
@@ -122,11 +124,17 @@ fn thread_count() -> usize {
 }
 
 impl ThreadPool {
-    const fn new(name: &'static str, target_size: fn() -> usize, niceness: Option<i32>) -> Self {
+    const fn new(
+        name: &'static str,
+        target_size: fn() -> usize,
+        niceness: Option<i32>,
+        is_batch: bool,
+    ) -> Self {
         Self {
             name,
             target_size,
             niceness,
+            is_batch,
             count: AtomicUsize::new(0),
             tasks: Mutex::new(VecDeque::new()),
             task_available: Condvar::new(),
@@ -172,6 +180,9 @@ impl ThreadPool {
         let target_size = (self.target_size)();
         for number in 1..=target_size {
             let work = move || {
+                if self.is_batch {
+                    priority::schedule_as_batch(0);
+                }
                 if let Some(niceness) = self.niceness {
                     self.work_at_low_priority(niceness);
                 }

@@ -112,6 +112,10 @@ impl Verification {
                 let (source, bytes) = match node.value_location().filter(|_| follows) {
                     Some(ValueLocation::Inline(value)) => (Source::Leaf(value), value.len()),
                     Some(ValueLocation::Overflow { page, bytes }) => {
+                        if bytes > self.bytes_max {
+                            // A corrupt length must not become the size of a buffer.
+                            self.records.check_overflow(page, bytes)?;
+                        }
                         let page_bytes = self.records.page_bytes();
                         let pages = (HEADER_BYTES + bytes).div_ceil(page_bytes);
                         let at = runs.add(self.records.offset_of(page, pages)?, pages * page_bytes);
