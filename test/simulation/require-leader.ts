@@ -13,19 +13,21 @@ const electionTimeoutsMax = 3;
 
 const rule = "hasleader: clients that require a leader get an error when there is none";
 
+type Core = Pick<MemberCore, "clusterVersion" | "leader">;
+
 export class RequireLeaderChecker {
   readonly #member: SimulatedMember;
-  readonly #core: MemberCore;
+  readonly #core: Core;
   readonly #streams: LeaderStreams;
   /** Open streams, as tracked independently by the simulation. */
   readonly #open = new Set<number>();
   /** Callbacks scheduled for a later tick. */
   #timers: { ticks: number; readonly run: () => void }[] = [];
-  /** Number of consecutive ticks at which the member knew of no leader. */
+  /** Number of ticks since the member was last seen to have a leader. */
   #leaderlessTicks = 0;
 
   /** `end` terminates a stream with the given error. */
-  constructor(member: SimulatedMember, core: MemberCore, end: (callId: number, error: EtcdError) => void) {
+  constructor(member: SimulatedMember, core: Core, end: (callId: number, error: EtcdError) => void) {
     const { electionTimeout, heartbeatInterval } = member.world.config;
     this.#member = member;
     this.#core = core;
@@ -54,6 +56,8 @@ export class RequireLeaderChecker {
 
   /** Called when a stream that requires a leader is accepted. */
   opened(callId: number): void {
+    // The member has a leader now, which it may lose again before the next tick.
+    this.#leaderlessTicks = 0;
     this.#open.add(callId);
     this.#streams.add(callId, 0);
   }
