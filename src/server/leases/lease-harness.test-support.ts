@@ -94,6 +94,7 @@ export class LeaseHarness {
       checkpointIntervalMs,
       renewsFast,
       raft: this.#raft,
+      pauses: { isLeaderInDoubt: false },
       leaderCalls: this.leaderCalls,
       network: this.network,
       identity: { clusterId: 9n, memberId: 1n },
@@ -169,16 +170,9 @@ export class LeaseHarness {
     this.barriers.pop()!(null);
   }
 
-  /** Delivers one lease event to the `LeaseKeeper`, encoded as the apply thread's LEASES message. */
+  /** Delivers one lease event to the `LeaseKeeper`. */
   event(id: number, ttl: number, remainingTtl = 0): void {
-    const view = new DataView(new ArrayBuffer(16 + 24));
-    view.setUint32(0, 4, true);
-    view.setUint32(4, 1, true);
-    view.setFloat64(8, this.applied, true);
-    view.setUint32(16, id, true);
-    view.setFloat64(24, ttl, true);
-    view.setFloat64(32, remainingTtl, true);
-    this.keeper.handleEvents(view, 0);
+    this.keeper.handleEvents(leaseEvent({ applied: this.applied, id, ttl, remainingTtl }), 0);
   }
 
   /** Advances the clock, ticking every 100 ms. */
@@ -205,6 +199,19 @@ export class LeaseHarness {
       });
     }
   }
+}
+
+/** Encodes one lease event as the apply thread's LEASES message. */
+export function leaseEvent(event: { applied: number; id: number; ttl: number; remainingTtl?: number }): DataView {
+  const { applied, id, ttl, remainingTtl = 0 } = event;
+  const view = new DataView(new ArrayBuffer(16 + 24));
+  view.setUint32(0, 4, true);
+  view.setUint32(4, 1, true);
+  view.setFloat64(8, applied, true);
+  view.setUint32(16, id, true);
+  view.setFloat64(24, ttl, true);
+  view.setFloat64(32, remainingTtl, true);
+  return view;
 }
 
 /** A peer that tests can use as the leader. */

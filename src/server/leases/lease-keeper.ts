@@ -25,6 +25,7 @@ import {
   RequestField,
   writeVarintHalves,
 } from "../../proto/index.js";
+import type { Pauses } from "../raft/pauses.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import { UnconfirmedLeaseLookups } from "./unconfirmed-lease-lookups.js";
@@ -66,6 +67,8 @@ interface LeaseKeeperOptions {
   /** The FastLeaseKeepAlive feature gate: respond to a renewal without waiting for committed entries to be applied. */
   readonly renewsFast: boolean;
   readonly raft: Pick<RaftLoop, "commitIndex" | "isLeader" | "isTransferring" | "lastIndex" | "term">;
+  /** A leader in doubt postpones revokes and checkpoints, because they would release the held client proposals. */
+  readonly pauses: Pick<Pauses, "isLeaderInDoubt">;
   readonly identity: { readonly clusterId: bigint; readonly memberId: bigint };
   readonly requests: Pick<
     Requests,
@@ -512,8 +515,9 @@ export class LeaseKeeper {
   }
 
   #revokeExpired(): void {
-    const { raft, requests } = this.#options;
+    const { pauses, raft, requests } = this.#options;
     if (!raft.isLeader || !this.#isCaughtUp) return;
+    if (pauses.isLeaderInDoubt) return;
     // A revoke would be held for the successor, which extends the lease.
     if (raft.isTransferring || this.#isTransferAwaited) return;
     let any = false;
@@ -537,6 +541,7 @@ export class LeaseKeeper {
    * with their full TTL. Checkpoints are only due with --feature-gates=LeaseCheckpoint=true.
    */
   #writeCheckpoints(): void {
+    if (this.#options.pauses.isLeaderInDoubt) return;
     const checkpoints: Checkpoint[] = [];
     this.#clock.takeLateClears(checkpointsMax, (low, high) =>
       checkpoints.push({ ID: signedLeaseIdOf(low, high), remainingTTL: 0 }),

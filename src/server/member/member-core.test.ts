@@ -17,6 +17,7 @@ import { none, type Message } from "../../raft/index.js";
 import type { WalAppend } from "../../storage/wal/index.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import { FakeDisk } from "../disk/fake-disk.test-support.js";
+import { leaseEvent } from "../leases/lease-harness.test-support.js";
 import { MemberCore } from "./member-core.js";
 import { MemberHarness } from "./member-harness.test-support.js";
 import { anonymousCaller } from "../requests/callers.js";
@@ -339,8 +340,8 @@ test("a quarantined member knows no leader and does not campaign, even as the so
   }
 });
 
-async function startLeader(): Promise<Harness> {
-  const harness = new Harness(3);
+async function startLeader(flags: readonly string[] = []): Promise<Harness> {
+  const harness = new Harness(3, flags);
   harness.core.raft.node.campaign();
   harness.core.raft.pump();
   await nextTurn();
@@ -380,6 +381,41 @@ test("a leader that was paused does not hold its own requests for a successor", 
   await nextTurn();
   const forwarded = ofKind("proposal", harness.sent).flatMap(({ entries }) => entries);
   assert.ok(forwarded.every(({ bytes }) => decodeInternalRaftRequest(bytes).leaseRevoke === undefined));
+});
+
+test("a leader that was paused keeps holding proposals when requests of its own are due", async () => {
+  for (const [ttl, field] of [
+    [2, "leaseRevoke"],
+    [1000, "leaseCheckpoint"],
+  ] as const) {
+    const harness = await startLeader(["--feature-gates=LeaseCheckpoint=true"]);
+    const { core } = harness;
+    const tick = (): void => {
+      harness.now += 100;
+      core.tick();
+      harness.receive("heartbeatResponse", { context: ofKind("heartbeat", harness.sent).at(-1)!.context });
+    };
+    harness.receive("acknowledgment", { index: core.raft.lastIndex });
+    for (let i = 0; i < 2; i++) tick();
+    // The leader acts on leases once it has applied its predecessors' entries.
+    for (const token of [1, 2]) core.onApplyEvent({ type: "barrier", token });
+    core.leases.handleEvents(leaseEvent({ applied: core.raft.lastIndex, id: 1, ttl }), 0);
+    const { lastIndex } = core.raft;
+    harness.now += 400_000;
+    harness.propose(7);
+    for (let i = 0; i < 3; i++) tick();
+    assert.equal(core.raft.lastIndex, lastIndex);
+    tick();
+    const requests = harness.appends
+      .flatMap(({ batches }) => batches)
+      .filter(({ firstIndex }) => firstIndex > lastIndex)
+      .map(({ bytes }) => decodeInternalRaftRequest(bytes));
+    for (const name of ["put", "clusterMemberAttrSet", field] as const)
+      assert.ok(
+        requests.some((request) => request[name] !== undefined),
+        name,
+      );
+  }
 });
 
 test("passes proposals received during a leadership transfer to the next leader", async () => {

@@ -110,7 +110,7 @@ export class MemberCore implements RaftListener {
     const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;
     const checkpointIntervalMs = hasFeature(config, "LeaseCheckpoint") ? checkpointMs : Infinity;
     const renewsFast = hasFeature(config, "FastLeaseKeepAlive");
-    this.leases = new LeaseKeeper({ ...parts, barriers, leaderCalls, checkpointIntervalMs, renewsFast });
+    this.leases = new LeaseKeeper({ ...parts, pauses, barriers, leaderCalls, checkpointIntervalMs, renewsFast });
     this.leases.restore(ready.leases);
     this.peerLeases = new PeerLeases({ leases: this.leases, raft, requests });
     this.#publisher = new Publisher(parts, ready.clusterVersion);

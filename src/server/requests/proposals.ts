@@ -79,10 +79,12 @@ export class Proposals {
     return this.#failedCount;
   }
 
-  /** Proposes a batch of requests to Raft, or holds it until there is a leader. */
-  propose(proposals: ProposalBatch, startMs: number): void {
-    // A leader's own requests, such as the expiry of a lease, must never reach its successor.
-    const isInDoubt = this.#options.pauses.isLeaderInDoubt && !proposals.callIds.includes(0);
+  /**
+   * Proposes a batch of requests to Raft, or holds it until there is a leader. A batch that `isForThisLeader` must
+   * never reach a successor, so it is not held after a pause, and takes the earlier batches with it.
+   */
+  propose(proposals: ProposalBatch, startMs: number, isForThisLeader = false): void {
+    const isInDoubt = !isForThisLeader && this.#options.pauses.isLeaderInDoubt;
     if (this.#hasLeader && !isInDoubt) {
       this.#releaseHeld();
       return this.#propose({ proposals, startMs });

@@ -86,6 +86,8 @@ export class Requests {
   readonly #options: RequestsOptions;
   readonly #builder: ProposalBuilder;
   readonly #revokeGapMax: number;
+  /** Whether a queued request depends on this leader's lease clock. */
+  #hasLeaseDecision = false;
   #wasBlocked = false;
   #wasSaturated = false;
 
@@ -124,6 +126,7 @@ export class Requests {
 
   /** Queues an internal request, for which no call waits. The limit on unapplied entries does not apply. */
   enqueueInternal(field: number, message: Uint8Array): void {
+    this.#hasLeaseDecision ||= field === RequestField.LeaseRevoke || field === RequestField.LeaseCheckpoint;
     this.#builder.addRequest(field, message, 0, message.length, 0, this.callers.own);
   }
 
@@ -168,7 +171,9 @@ export class Requests {
     const now = this.#options.nowMs();
     this.calls.flush();
     const batch = this.#builder.takeBatch();
-    if (batch !== null) this.proposals.propose(batch, now);
+    const isForThisLeader = this.#hasLeaseDecision;
+    this.#hasLeaseDecision = false;
+    if (batch !== null) this.proposals.propose(batch, now, isForThisLeader);
     this.reads.flush(now);
     this.#options.raft.pump();
     this.#options.replies.flush();
