@@ -15,6 +15,8 @@ interface Write {
   readonly number: number;
   /** The durable index once this write completes. */
   lastIndex: number;
+  /** The value of `commitSavedAhead` once this write completes. */
+  readonly commitAhead: number;
 }
 
 interface HeldMessage {
@@ -36,6 +38,9 @@ export class Durability {
   /** The last entry, and the commit index, for which a write has been started. */
   #writtenIndex: number;
   #writtenCommit: number;
+  /** The last index that was passed to `saveCommitAhead`, and the last one that is durable. */
+  #commitAhead = 0;
+  #commitSavedAhead = 0;
   #unwrittenSnapshot: Snapshot | null = null;
   /** The writes in flight, except those of the commit index alone, for which nothing waits. */
   readonly #writes = new Fifo<Write>();
@@ -72,7 +77,12 @@ export class Durability {
     return this.#held.length > 0;
   }
 
+  get commitSavedAhead(): number {
+    return this.#commitSavedAhead;
+  }
+
   get #hasUnwritten(): boolean {
+    if (this.#writtenCommit < this.#commitAhead) return true;
     return !this.#isVoteWritten || this.#unwrittenSnapshot !== null || this.#writtenIndex < this.#log.lastIndex;
   }
 
@@ -131,11 +141,17 @@ export class Durability {
     }
   }
 
+  /** Makes the next `flush` write a commit index that a quorum has reached, but that the Raft log does not have yet. */
+  saveCommitAhead(index: number): void {
+    this.#commitAhead = Math.max(this.#commitAhead, index);
+  }
+
   /** Records that all writes up to this number are durable, and sends the messages that waited for them. */
   complete(write: number): void {
     while (this.#writes.length > 0 && this.#writes.first!.number <= write) {
-      const { number, lastIndex } = this.#writes.first!;
+      const { number, lastIndex, commitAhead } = this.#writes.first!;
       this.#writes.dropFirst();
+      this.#commitSavedAhead = commitAhead;
       this.#log.markDurable(lastIndex);
       while (this.#held.length > 0 && this.#held.first!.write === number) {
         this.#ports.send(this.#held.first!.message);
@@ -146,19 +162,21 @@ export class Durability {
 
   /** Returns the entries of the last write that it has started. */
   #startWrites(): readonly EntryBatch[] {
-    const { lastIndex, commitIndex } = this.#log;
+    const { lastIndex } = this.#log;
+    const commitAhead = this.#commitAhead;
+    const commitIndex = Math.max(this.#log.commitIndex, commitAhead);
     const snapshot = this.#unwrittenSnapshot;
     if (snapshot !== null) {
       this.#unwrittenSnapshot = null;
       // A higher commit index would refer to entries that a crash before the next write loses.
       const number = this.#ports.writeSnapshot(this.#takeHardState(snapshot.index), snapshot);
-      this.#writes.push({ number, lastIndex: snapshot.index });
+      this.#writes.push({ number, lastIndex: snapshot.index, commitAhead });
       if (!this.#hasUnwritten) return noEntries;
     }
     const entries =
       this.#writtenIndex < lastIndex ? this.#log.entries.slice(this.#writtenIndex + 1, lastIndex) : noEntries;
     this.#writtenIndex = lastIndex;
-    this.#writes.push({ number: this.#ports.write(this.#takeHardState(commitIndex), entries), lastIndex });
+    this.#writes.push({ number: this.#ports.write(this.#takeHardState(commitIndex), entries), lastIndex, commitAhead });
     return entries;
   }
 

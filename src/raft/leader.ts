@@ -7,6 +7,7 @@
 import { EntryBatch, EntryType, fail } from "../platform/base/index.js";
 import { noSlot } from "./configuration.js";
 import { FollowerStream, type StreamMode } from "./follower-stream.js";
+import { lastVoters } from "./last-voters.js";
 import { hex, type Member, type Outcome } from "./member.js";
 import { none, type Acknowledgment, type HeartbeatResponse } from "./message.js";
 import { PendingReads, type PendingRead } from "./pending-reads.js";
@@ -100,6 +101,8 @@ export class Leader {
     this.#isHeartbeatDue = true;
     for (const stream of this.#streams) stream?.tick();
     if (this.#transfer !== null && --this.#transfer.ticksLeft === 0) this.#abandonTransfer("it timed out");
+    // The commit of a change may need another transfer.
+    if (this.#member.log.hasPendingChange) this.advanceCommit();
     if (--this.#ticksUntilQuorumCheck > 0) return true;
     this.#ticksUntilQuorumCheck = settings.electionTicks;
     return configuration.quorumValue(this.#streams.map((stream) => (stream === null || stream.isActive ? 1 : 0))) > 0;
@@ -172,8 +175,14 @@ export class Leader {
 
   /** Commits what a quorum has stored. The leader counts only what it has made durable (§10.2.1). */
   advanceCommit(): void {
-    const { log } = this.#member;
-    log.commit(this.#committableIndex(log.durableIndex));
+    const { id, durability, log } = this.#member;
+    const index = this.#committableIndex(log.durableIndex);
+    const change = log.uncommittedChange;
+    const staying = change <= index ? lastVoters(this.#member, change) : null;
+    // The removal of a voter that every quorum needs is committed by one that stays, and first in its WAL.
+    if (staying === null || durability.commitSavedAhead >= change) log.commit(index);
+    else if (staying.includes(id)) durability.saveCommitAhead(index);
+    else this.transferTo(staying[0]!);
   }
 
   configurationChanged(): void {

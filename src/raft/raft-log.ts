@@ -68,6 +68,11 @@ export class RaftLog {
     return this.hasPendingChange && this.#changes[0]! <= this.#commitIndex;
   }
 
+  /** The index of the first pending configuration change if it is not committed, and otherwise Infinity. */
+  get uncommittedChange(): number {
+    return this.hasPendingChange && !this.hasCommittedChange ? this.#changes[0]! : Infinity;
+  }
+
   /** False from when a snapshot replaces the Raft log until its write completes. */
   get isSnapshotDurable(): boolean {
     return this.#isSnapshotDurable;

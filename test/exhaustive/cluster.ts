@@ -26,6 +26,7 @@ interface MemberState {
   /** Inputs that lead a new member to this state. */
   readonly inputs: readonly (readonly [input: Input, isGrouped: boolean])[];
   readonly durableTerms: readonly number[];
+  readonly durableCommit: number;
   /** By twice the step's ID, plus one if it is grouped. Null if the step has no effect. */
   readonly transitions: Map<number, Transition | null>;
 }
@@ -85,6 +86,8 @@ export class Cluster {
     let { history } = state;
     for (const fact of transition.facts) {
       if (fact.kind === "committed" && fact.entryTerms.length > history.committedEntries) checkQuorum(members, fact);
+      if (fact.kind === "leftAlone" && members[Number(fact.voter) - 1]!.durableCommit < fact.index)
+        throw new Error(`durability: member ${fact.voter} could restart with a voter that has exited`);
       history = history.with(fact);
     }
     const delivered = manner === "duplicated" ? -1 : state.network.indexOf(step);
@@ -103,8 +106,14 @@ export class Cluster {
     return { next, sent, facts: facts.map((fact) => intern(this.#facts, fact, () => fact)) };
   }
 
-  #stateOf({ state, durableTerms }: Host, inputs: MemberState["inputs"]): MemberState {
-    return intern(this.#memberStates, state, (id) => ({ id, inputs, durableTerms, transitions: new Map() }));
+  #stateOf({ state, durableTerms, durableCommit }: Host, inputs: MemberState["inputs"]): MemberState {
+    return intern(this.#memberStates, state, (id) => ({
+      id,
+      inputs,
+      durableTerms,
+      durableCommit,
+      transitions: new Map(),
+    }));
   }
 }
 

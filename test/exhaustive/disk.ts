@@ -1,6 +1,12 @@
 /** Models what a member stores: its WAL, and its state machine. All values are immutable. */
 import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
-import type { ConfState, HardState } from "../../src/proto/index.js";
+import {
+  ConfChangeType,
+  decodeRaftConfChange,
+  encodeRaftConfChange,
+  type ConfState,
+  type HardState,
+} from "../../src/proto/index.js";
 import type { Snapshot } from "../../src/raft/index.js";
 
 /** The Raft log starts after this entry, which has term 1. */
@@ -55,9 +61,15 @@ export function compacted(disk: Disk, snapshot: Machine): Disk {
  * of a raftpb.ConfChange, so that a follower can forward it.
  */
 export function changeProposal(change: Change | "leave"): EntryBatch {
-  const json = Buffer.from(JSON.stringify(change));
-  const data = change === "leave" ? new Uint8Array() : Uint8Array.of(0x22, json.length, ...json);
+  const data = change === "leave" ? new Uint8Array() : encodeChange(change);
   return EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data });
+}
+
+function encodeChange(change: Change): Uint8Array {
+  const { promote = [], remove = [] } = change;
+  const isRemoval = remove.length === 1 && promote.length === 0;
+  const removal = isRemoval ? { type: ConfChangeType.RemoveNode, nodeId: BigInt(remove[0]!) } : {};
+  return encodeRaftConfChange({ ...removal, context: Buffer.from(JSON.stringify(change)) });
 }
 
 /** Returns the configuration after a change entry. A change that does not fit the configuration is rejected. */
@@ -67,7 +79,7 @@ function changed(from: ConfState, data: Uint8Array): ConfState {
     promote = [],
     remove = [],
     autoLeave = false,
-  } = JSON.parse(Buffer.from(data.subarray(2)).toString()) as Change;
+  } = JSON.parse(Buffer.from(decodeRaftConfChange(data).context!).toString()) as Change;
   const isUnchanged = (id: bigint): boolean => ![...promote, ...remove].includes(Number(id));
   const voters = [...from.voters.filter(isUnchanged), ...promote.map(BigInt)].sort((a, b) => Number(a - b));
   if (from.votersOutgoing.length > 0 || voters.length === 0) return from;

@@ -15,6 +15,8 @@ export type Fact =
       /** One set of voters, or two in a joint configuration. */
       readonly voterSets: readonly (readonly bigint[])[];
     }
+  /** The member has applied the change at `index`, which leaves `voter` without the other voters. */
+  | { readonly kind: "leftAlone"; readonly voter: bigint; readonly index: number }
   | { readonly kind: "readStarted"; readonly label: number }
   | { readonly kind: "readConfirmed"; readonly label: number; readonly entries: number };
 
@@ -53,6 +55,8 @@ class Records {
           if (known.term !== term)
             throw new Error(`committed entries never change: term ${known.term} becomes ${term}`);
         }
+        return;
+      case "leftAlone":
         return;
       case "readStarted":
         this.reads.set(fact.label, this.committed.length);

@@ -69,6 +69,8 @@ interface Write {
 const electionTicks = 2;
 const campaignTicksMax = 20;
 
+const votersOf = ({ confState }: Machine): Set<bigint> => new Set([...confState.voters, ...confState.votersOutgoing]);
+
 export class Host {
   readonly #id: bigint;
   readonly #config: ClusterConfig;
@@ -102,6 +104,11 @@ export class Host {
   /** The terms of the durable entries after `baseIndex`. */
   get durableTerms(): number[] {
     return termsOf(this.#disk);
+  }
+
+  /** The commit index after a power loss. */
+  get durableCommit(): number {
+    return Math.max(this.#disk.hardState.commit, this.#disk.snapshot.index);
   }
 
   /** The terms of the entries after `baseIndex` in the Raft log, including the compacted ones. */
@@ -301,8 +308,11 @@ export class Host {
     if (work === undefined) return;
     const isEntry = work instanceof EntryBatch;
     if (!isEntry && work.index <= this.#machine.index) throw new Error("apply in order: a snapshot undoes entries");
+    const hadPeers = votersOf(this.#machine).size > 1;
     this.#machine = isEntry ? withApplied(this.#machine, work) : work;
     const { index, confState } = this.#machine;
+    if (this.#config.checksDurability && isEntry && hadPeers && votersOf(this.#machine).size === 1)
+      this.#output.facts.push({ kind: "leftAlone", voter: confState.voters[0]!, index });
     if (isEntry && isConfChange(work)) this.#node.confChangeApplied(index, confState);
     else this.#node.applied(index);
   }

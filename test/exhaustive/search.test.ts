@@ -69,6 +69,12 @@ const consequences = [
   ],
   ["a configuration change is applied ahead of the WAL", "a committed promotion, followed by a removal", "durability"],
   ["Raft still counts a removed member", "the leader's own removal", "configuration"],
+  ["a leader of two voters commits its own removal", "the removal of the leader of two voters", "durability"],
+  [
+    "the removal of the only peer is committed before the WAL records that",
+    "the removal of the follower of two voters",
+    "durability",
+  ],
   ["one half of a joint configuration decides", notEntered, "linearizable reads"],
   ["commits ignore the old voters of a joint configuration", notEntered, "committed entries never change"],
   ["elections ignore the old voters of a joint configuration", notEntered, "one leader per term"],

@@ -101,6 +101,18 @@ export const startStates = {
     events: [crash, timeout, leaseEnd, read],
     depths: [8, 10],
   },
+  "the removal of the leader of two voters": {
+    config: { voters: [1n, 2n] },
+    prepare: (cluster) => cluster.elect(1).give(1, remove(1)).settle([1, 2], "acknowledgment"),
+    events: [crash, timeout, propose],
+    depths: [16, 22],
+  },
+  "the removal of the follower of two voters": {
+    config: { voters: [1n, 2n] },
+    prepare: (cluster) => cluster.elect(1).give(1, remove(2)),
+    events: [crash, timeout, propose, read],
+    depths: [9, 15],
+  },
   "a sole voter that promotes a learner": {
     config: { voters: [1n], learners: [2n] },
     prepare: (cluster) => cluster.elect(1).give(1, promote(2)),

@@ -1,6 +1,12 @@
-/** The configuration changes of the scenarios' state machine. Raft sees only their outcomes. */
+/** The configuration changes of the scenarios' state machine. Raft sees only their outcomes, and whom they remove. */
 import { EntryBatch, EntryType } from "../../src/platform/base/index.js";
-import { decodeRaftConfChange, encodeRaftConfChange, ProtoError, type ConfState } from "../../src/proto/index.js";
+import {
+  ConfChangeType,
+  decodeRaftConfChange,
+  encodeRaftConfChange,
+  ProtoError,
+  type ConfState,
+} from "../../src/proto/index.js";
 import { noBytes, textOf } from "./messages.js";
 
 /**
@@ -10,7 +16,8 @@ import { noBytes, textOf } from "./messages.js";
 export type Verb = "add" | "learner" | "remove" | "replace" | "joint" | "leave";
 
 export function change(verb: Verb, ...ids: bigint[]): EntryBatch {
-  const data = encodeRaftConfChange({ context: Buffer.from([verb, ...ids].join(" ")) });
+  const removal = verb === "remove" ? { type: ConfChangeType.RemoveNode, nodeId: ids[0] } : {};
+  const data = encodeRaftConfChange({ ...removal, context: Buffer.from([verb, ...ids].join(" ")) });
   return EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data });
 }
 

@@ -112,6 +112,19 @@ export class Cluster {
     assert.fail(`the cluster never becomes idle:\n${this.describe()}`);
   }
 
+  /** Delivers one message, applies one entry or completes one write, in this order. Returns false if there is none. */
+  step(): boolean {
+    const running = this.members.filter(({ isUp }) => isUp);
+    for (const member of running) member.flush();
+    const sender = running.find(({ outbox }) => outbox.length > 0);
+    const applier = running.find(({ applying }) => applying.length > 0);
+    const writer = running.find(({ writes }) => writes.length > 0);
+    if (sender !== undefined) this.deliver(sender.outbox.shift()!);
+    else if (applier !== undefined) applier.applyNext();
+    else writer?.completeWrite();
+    return (sender ?? applier ?? writer) !== undefined;
+  }
+
   /** Ticks all members at once, and settles after each tick. */
   tick(count = 1): void {
     for (let i = 0; i < count; i++) {

@@ -212,6 +212,69 @@ test("a removed leader counts itself toward no commit or read (§4.2.2)", () => 
   assert.deepEqual([one.node.commitIndex, only(cluster.traffic, "readResponse").length], [3, 1]);
 });
 
+for (const [removed, survivor] of [
+  [1n, 2n],
+  [2n, 1n],
+] as const) {
+  const whom = removed === 1n ? "itself" : "its follower";
+  test(`a leader of two voters removes ${whom}, and the other can lead after a power loss at any step`, () => {
+    for (let steps = 0, isIdle = false; !isIdle; steps++) {
+      const { cluster, one } = led({ voters: [1n, 2n] });
+      assert.equal(one.node.propose(change("remove", removed)), "ok");
+      for (let i = 0; i < steps; i++) isIdle = !cluster.step();
+      // The server stops a member that has applied its removal, or whose peer has.
+      const isGone = (): boolean => cluster.members.some(({ node }) => !node.confState.voters.includes(removed));
+      assert.ok(isGone() || !isIdle, "the removal takes effect without a tick");
+      const restarted = isGone() ? [cluster.member(survivor)] : cluster.members;
+      for (const member of cluster.members) {
+        member.outbox.length = 0;
+        member.crash();
+      }
+      for (const member of restarted) member.restart();
+      for (let i = 0; i < 6 * T; i++) {
+        cluster.tick();
+        if (isGone()) cluster.member(removed).crash();
+      }
+      assert.ok(cluster.leader !== undefined, `after ${steps} steps:\n${cluster.describe()}`);
+      cluster.replicate("a");
+      assert.equal(cluster.member(survivor).values.at(-1), "a");
+    }
+  });
+}
+
+test("a leader of two voters that removes itself repeats the transfer until the other takes over", () => {
+  const { cluster, one, two } = led({ voters: [1n, 2n] });
+  cluster.loses = (m) => m.kind === "timeoutNow";
+  cluster.reconfigure("remove", 1n);
+  cluster.tick(2 * T - 1);
+  assert.deepEqual([one.node.commitIndex, one.node.transferee], [1, 2n]);
+  cluster.heal();
+  cluster.tick();
+  assert.deepEqual([two.node.role, votersOf(one), votersOf(two)], ["leader", [[2n], []], [[2n], []]]);
+});
+
+test("a write that follows the record of a removal's commit does not undo it", () => {
+  const { cluster, one } = led({ voters: [1n, 2n] });
+  one.node.propose(change("remove", 2n));
+  while (one.progressOf(2n).match < 2) assert.ok(cluster.step());
+  one.flush();
+  one.propose("a");
+  one.flush();
+  assert.deepEqual([one.node.commitIndex, one.writes.map(({ hardState }) => hardState.commit)], [1, [2, 2]]);
+});
+
+test("a leader that is replaced among one or two voters lets a new voter end the joint configuration (§4.3)", () => {
+  for (const voters of [[1n], [1n, 2n]]) {
+    const { cluster, one } = led({ voters, learners: [3n] });
+    const remaining = [...voters.slice(1), 3n];
+    one.node.propose(change("replace", ...remaining));
+    while (one.node.confState.voters.includes(1n) || one.node.confState.votersOutgoing.length > 0)
+      assert.ok(cluster.step());
+    assert.ok(remaining.includes(one.node.leader));
+    assert.ok(cluster.member(one.node.leader).disk.hardState.commit >= 3);
+  }
+});
+
 test("commits and reads in a joint configuration need both majorities (§4.3)", () => {
   for (const cut of cuts) {
     const { cluster, one } = joint(incoming);

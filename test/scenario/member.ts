@@ -65,7 +65,7 @@ export class Member implements RaftPorts {
   // Raft's ports.
 
   write(hardState: HardState, entries: readonly EntryBatch[]): number {
-    this.#safety.checkWrite(this, entries);
+    this.#safety.checkWrite(this, hardState.commit, entries);
     this.writes.push({ number: ++this.#lastWrite, hardState, entries, snapshot: null, acknowledgments: [] });
     return this.#lastWrite;
   }

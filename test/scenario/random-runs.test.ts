@@ -32,9 +32,10 @@ const reached = {
 /**
  * Returns whether a change could leave the cluster unable to elect a leader. The remaining voters need the votes of
  * removed ones until they learn that the change is committed. Removed voters that know it do not campaign, and may have
- * longer Raft logs. So the remaining voters must be a majority of the old ones, as in etcd.
+ * longer Raft logs. So the remaining voters must be a majority of the old ones, as in etcd, unless one is left alone.
  */
 function mayDeadlock(before: ConfState, after: ConfState): boolean {
+  if (before.voters.length <= 2 && after.voters.length === 1) return false;
   return before.voters.filter((id) => after.voters.includes(id)).length * 2 <= before.voters.length;
 }
 

@@ -26,6 +26,8 @@ export class Safety {
   readonly #changes: EntryBatch[] = [];
   /** By index: the term of each committed entry, and the term in which it was committed. */
   readonly #committed = [{ term: 0, inTerm: 0 }];
+  /** The term of each commit index that a leader wrote before it adopted it. A restart may reveal it. */
+  readonly #savedAhead = new Map<number, number>();
   readonly #applied = new Map<number, string>();
   /** The cluster's commit index at the start of each read. */
   readonly #reads = new Map<string, number>();
@@ -46,7 +48,11 @@ export class Safety {
     if (durableIndex > log.prevIndex)
       assert.ok(member.disk.holds(durableIndex, log.termAt(durableIndex)), "the WAL lacks the durable entry");
     if (role === "leader") this.#checkLeader(member);
-    if (commitIndex > this.commitIndex) this.#checkCommit(member);
+    if (commitIndex > this.commitIndex) {
+      const savedTerm = role === "leader" ? undefined : this.#savedAhead.get(commitIndex);
+      if (savedTerm === undefined) this.#checkCommit(member, commitIndex);
+      this.#recordCommit(member, savedTerm ?? member.node.term);
+    }
     assert.equal(log.termAt(commitIndex), this.#committed[commitIndex]!.term, "a committed entry has changed");
   }
 
@@ -64,19 +70,26 @@ export class Safety {
       terms[index] = log.termAt(index);
   }
 
-  #checkCommit({ node: { role, term, log, commitIndex, confState } }: Member): void {
+  #checkCommit({ node: { role, term, log, confState } }: Member, commitIndex: number): void {
     assert.equal(role, "leader", "only a leader commits");
     assert.equal(log.termAt(commitIndex), term, "commits an entry of an earlier term by counting");
     for (const voters of [confState.voters, confState.votersOutgoing]) {
       const holders = voters.filter((id) => this.#members.get(id)?.disk.hasHeld(commitIndex, term));
       assert.ok(voters.length === 0 || holders.length * 2 > voters.length, "commits without a durable quorum");
     }
-    while (this.commitIndex < commitIndex)
-      this.#committed.push({ term: log.termAt(this.commitIndex + 1), inTerm: term });
   }
 
-  checkWrite({ node }: Member, entries: readonly EntryBatch[]): void {
+  #recordCommit({ node: { log, commitIndex } }: Member, inTerm: number): void {
+    while (this.commitIndex < commitIndex) this.#committed.push({ term: log.termAt(this.commitIndex + 1), inTerm });
+  }
+
+  checkWrite(member: Member, commit: number, entries: readonly EntryBatch[]): void {
     if (!this.isEnabled) return;
+    const { node } = member;
+    if (commit > node.commitIndex && !this.#savedAhead.has(commit)) {
+      this.#checkCommit(member, commit);
+      this.#savedAhead.set(commit, node.term);
+    }
     for (const entry of split(entries)) {
       const { firstIndex: index, term } = entry;
       const key = `${index}/${term}`;

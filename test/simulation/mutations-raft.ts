@@ -235,6 +235,18 @@ const reads: readonly Mutation[] = [
 
 const configurations: readonly Mutation[] = [
   {
+    name: "a leader of two voters commits its own removal",
+    rule: "the last voter can lead",
+    edits: [edit("raft/leader", "this.transferTo(staying[0]);", "log.commit(index);")],
+    test: searchFrom("the removal of the leader of two"),
+  },
+  {
+    name: "the removal of the only peer is committed before the WAL records that",
+    rule: "the last voter can lead",
+    edits: [edit("raft/leader", "durability.saveCommitAhead(index);", "log.commit(index);")],
+    test: searchFrom("the removal of the follower of two"),
+  },
+  {
     name: "a configuration change is applied ahead of the WAL",
     rule: "a member applies only configuration changes that are durable in its own WAL",
     edits: [edit("raft/raft-log", "if (this.#changes[i] > this.#durableIndex)", "if (false)")],

@@ -307,7 +307,7 @@ export class RaftLoop {
   confChangeApplied(index: number, confState: ConfState): void {
     this.node.confChangeApplied(index, confState);
     this.#options.truncation.confChanged(index, confState);
-    // After a restart, the only other member that knew of this commit may have been removed by it.
+    // An etcd leader commits its own removal, and may be the only other member that knows of it.
     this.#mustSaveCommit = true;
     this.applied();
   }
