@@ -272,3 +272,58 @@ test("setAside removes the member's external WAL last, and never another member'
   assert.ok(held.fresh && !existsSync(segment));
   held.release();
 });
+
+/** What a power loss can leave of a small file that was being written. */
+const tornContents = ["", "\0".repeat(32)];
+
+test("a torn bootstrap mark restarts the bootstrap, but deletes no WAL in a --wal-dir", () => {
+  const other = join(root, "other-wal");
+  writeWal(other);
+  for (const content of tornContents) {
+    const first = hold();
+    writeFileSync(first.paths.bootstrapMark, content);
+    first.release();
+    assert.throws(() => hold(other), /the first start .* was interrupted/);
+    assert.ok(existsSync(join(other, "0000000000000001-00000001.seg")));
+    writeWal();
+    for (const walDir of [join(root, "empty-wal"), ""]) {
+      const again = hold(walDir);
+      assert.ok(again.fresh);
+      again.release();
+    }
+  }
+});
+
+test("after a torn repair mark, the pair file still decides which WAL is accepted", () => {
+  writeWal();
+  writeDb();
+  const id = new Uint8Array(16).fill(7);
+  const paths = memberPaths(dataDir(), "");
+  writePairId(paths, id);
+  for (const content of tornContents) {
+    writeFileSync(paths.repairMark, content);
+    checkPairId(paths, id);
+    assert.throws(() => checkPairId(paths, new Uint8Array(16)), /belong to different members/);
+  }
+});
+
+test("a torn note of the WAL's directory does not hide that the WAL is missing", () => {
+  writeDb();
+  for (const content of tornContents) {
+    writeFileSync(memberPaths(dataDir(), "").walDirNote, content);
+    assert.throws(hold, /incomplete.*the WAL in \S*wal is missing/s);
+  }
+});
+
+test("a corrupt switch marker is reported, and no staged file is removed", () => {
+  writeWal();
+  writeDb();
+  const { snapDir, switchMark } = memberPaths(dataDir(), "");
+  const staging = join(snapDir, ".staging-0123abcd");
+  mkdirSync(staging);
+  for (const content of [...tornContents, '{"staging":".staging-0123abcd"']) {
+    writeFileSync(switchMark, content);
+    assert.throws(hold, (error) => error instanceof DataDirError && error.message.includes(`${switchMark} is corrupt`));
+    assert.ok(existsSync(staging) && existsSync(switchMark));
+  }
+});

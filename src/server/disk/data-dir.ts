@@ -22,7 +22,7 @@ import {
   checkWalNotMisplaced,
   checkNotUnfinished,
 } from "./directory-contents.js";
-import { inheritOwner, makeDirDurably, writeDurably } from "./durable-files.js";
+import { inheritOwner, makeDirDurably, readWritten, writeDurably } from "./durable-files.js";
 import { finishSwitch } from "./file-switch.js";
 import { migrateLegacyLayout } from "./legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
@@ -112,6 +112,8 @@ export function needsBootstrap(paths: MemberPaths): boolean {
     checkBootstrapWalDir(paths);
     rmSync(paths.dbPath, { force: true });
     removeWal(paths);
+    // The mark is rewritten next, and this WAL must not return next to an incomplete one.
+    if (existsSync(paths.walDir)) syncPath(paths.walDir);
     return true;
   }
   if (isOurs && database === null) {
@@ -141,7 +143,7 @@ export function writePairId(paths: MemberPaths, id: Uint8Array): void {
  * their indexes may be consistent, and all members started with default flags have the same member ID.
  */
 export function checkPairId(paths: MemberPaths, id: Uint8Array): void {
-  const path = existsSync(paths.repairMark) ? paths.repairMark : paths.pairFile;
+  const path = readWritten(paths.repairMark) === "" ? paths.pairFile : paths.repairMark;
   const expected = Buffer.from(id).toString("hex");
   if (!existsSync(path)) {
     throw new DataDirError(
@@ -164,7 +166,7 @@ export function guardWal({ walGuard }: MemberPaths): void {
 /** Records where the WAL is, if that has changed. */
 export function noteWalDir({ walDir, walDirNote, isWalExternal }: MemberPaths): void {
   if (!isWalExternal) return rmSync(walDirNote, { force: true });
-  if (existsSync(walDirNote) && readFileSync(walDirNote, "utf8") === resolve(walDir)) return;
+  if (readWritten(walDirNote) === resolve(walDir)) return;
   writeDurably(walDirNote, resolve(walDir));
   inheritOwner(walDirNote);
 }
@@ -240,7 +242,7 @@ export function removeWal({ walDir, walGuard }: MemberPaths): void {
 
 /** Returns whether the WAL belongs to a member whose other data `setAside` has moved away. */
 function isSetAside({ rejoinMark, asideDir, walDir }: MemberPaths): boolean {
-  return existsSync(asideDir) && existsSync(rejoinMark) && readFileSync(rejoinMark, "utf8") === resolve(walDir);
+  return existsSync(asideDir) && readWritten(rejoinMark) === resolve(walDir);
 }
 
 function lock(path: string, dir: string): DirLock {
@@ -258,10 +260,12 @@ function lock(path: string, dir: string): DirLock {
  * may hold another member's WAL, which must not be discarded.
  */
 function checkBootstrapWalDir(paths: MemberPaths): void {
-  const bootstrapWalDir = readFileSync(paths.bootstrapMark, "utf8");
-  if (bootstrapWalDir === "" || bootstrapWalDir === resolve(paths.walDir)) return;
+  const bootstrapWalDir = readWritten(paths.bootstrapMark);
+  if (bootstrapWalDir === resolve(paths.walDir)) return;
+  // A bootstrap that did not complete its mark has not created a WAL.
+  if (bootstrapWalDir === "" && !(paths.isWalExternal && Wal.exists(paths.walDir))) return;
   throw new DataDirError(
-    `the first start in ${paths.memberDir} was interrupted, and its WAL directory was ${bootstrapWalDir}, not ${paths.walDir}: ` +
+    `the first start in ${paths.memberDir} was interrupted, and its WAL directory was ${bootstrapWalDir || "another one"}, not ${paths.walDir}: ` +
       `start with that --wal-dir, or remove ${paths.memberDir}, which holds no data yet. Nothing was changed.`,
   );
 }

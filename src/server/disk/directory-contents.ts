@@ -1,5 +1,5 @@
 /** Classifies what a data directory holds, and explains the combinations that no member can start from. Changes nothing. */
-import { existsSync, readFileSync, statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { BoltError, BoltFile } from "../../storage/bolt/index.js";
 import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
@@ -7,6 +7,7 @@ import { etcdSegments } from "../../storage/etcd-log/index.js";
 import { entriesOf, fileFormatOf, valueOf, type FileFormat } from "../../storage/snap/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { DataDirError, LogLossError } from "./data-access.js";
+import { readWritten } from "./durable-files.js";
 import type { MemberPaths } from "./member-paths.js";
 
 interface DirectoryContents {
@@ -73,7 +74,7 @@ export function checkNotMemberDir({ dataDir, memberDir }: MemberPaths): void {
 export function checkWalNotMisplaced(paths: MemberPaths): void {
   const { memberDir, walDir, walDirNote, dataDir } = paths;
   const inside = join(memberDir, "wal");
-  const noted = existsSync(walDirNote) ? readFileSync(walDirNote, "utf8") : "";
+  const noted = readWritten(walDirNote);
   const other = [inside, noted].find((path) => path !== "" && resolve(path) !== resolve(walDir) && hasWal(path));
   if (other === undefined) return;
   const flag = other === inside ? "Start without --wal-dir" : `Start with --wal-dir ${other}`;
@@ -126,7 +127,8 @@ function problemOf(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: Dire
     );
   }
   if (hasOwnWal) return null;
-  const lastWalDir = existsSync(walDirNote) ? ` (it was last in ${readFileSync(walDirNote, "utf8")})` : "";
+  const noted = readWritten(walDirNote);
+  const lastWalDir = noted === "" ? "" : ` (it was last in ${noted})`;
   const fromDatabase =
     database === "bbolt" || database === "lmdb"
       ? "start a new one-member cluster from the database with --force-new-cluster"

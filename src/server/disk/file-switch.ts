@@ -82,8 +82,7 @@ export async function switchFiles<T>(
 /** Rolls back or completes an interrupted switch, and removes staging directories. Throws DataDirError. */
 export function finishSwitch(paths: MemberPaths): void {
   if (existsSync(paths.switchMark)) {
-    // Written by `writePlan`, and renamed into place when complete.
-    const plan = JSON.parse(readFileSync(paths.switchMark, "utf8")) as SwitchPlan;
+    const plan = readPlan(paths);
     if (existsSync(stagedPaths(paths, plan.staging).dbPath)) rollBack(paths, plan);
     else complete(paths, plan);
     rmSync(paths.switchMark);
@@ -117,6 +116,20 @@ function filesOf(paths: MemberPaths): FileNames {
   const namesIn = (dirKey: DirKey): string[] =>
     existsSync(paths[dirKey]) ? readdirSync(paths[dirKey]).filter((name) => memberFiles[dirKey].test(name)) : [];
   return { snapDir: namesIn("snapDir"), walDir: namesIn("walDir") };
+}
+
+function readPlan({ switchMark, dataDir }: MemberPaths): SwitchPlan {
+  const text = readFileSync(switchMark, "utf8");
+  try {
+    // Written by `writePlan`, and renamed into place when complete.
+    return JSON.parse(text) as SwitchPlan;
+  } catch {
+    throw new DataDirError(
+      `a restore or conversion of ${dataDir} was interrupted, and ${switchMark} is corrupt, so the old files cannot be ` +
+        "told from the new ones. Keep the directory, and replace this member (docs/operation.md) or restore a " +
+        "snapshot into another one (docs/recovery.md). Nothing was changed.",
+    );
+  }
 }
 
 function writePlan(paths: MemberPaths, plan: SwitchPlan): void {
