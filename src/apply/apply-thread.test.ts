@@ -2,14 +2,15 @@ import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { EntryBatch, normalEntryTypes, silentLogger } from "../platform/base/index.js";
-import { createTemporaryDir } from "../platform/base/temporary-dir.test-support.js";
+import { EntryBatch, normalEntryTypes, silentLogger, type Logger } from "../platform/base/index.js";
+import { createTemporaryDir, temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { Registry } from "../platform/metrics/index.js";
 import { CallKind, crc32c, Mailbox } from "../platform/native/index.js";
 import { encodeInternalRaftRequest, encodeWatchRequest } from "../proto/index.js";
+import { LmdbBackend, lmdbBackendDefaults } from "../storage/backend/index.js";
 import { ApplyThread } from "./apply-thread.js";
 import { callRecord, parseReplies } from "../platform/native/batches.test-support.js";
-import { methods } from "./harness.test-support.js";
+import { Harness, methods } from "./harness.test-support.js";
 import { ApplyMessageKind, ApplyMessageWriter } from "./messages/messages.js";
 
 /** The responses that were sent together, and the number of lease events that had been sent before them. */
@@ -17,6 +18,42 @@ interface SentResponses {
   readonly responses: number;
   readonly bytes: number;
   readonly reported: number;
+}
+
+function startThread(
+  dir: string,
+  fromMain: Mailbox,
+  overrides: Partial<Parameters<typeof ApplyThread.start>[1]>,
+): Promise<ApplyThread> {
+  return ApplyThread.start(
+    {
+      backendPath: join(dir, "db"),
+      snapshotDir: dir,
+      memberId: 1n,
+      clusterId: 1n,
+      methods,
+      toApply: fromMain.handle,
+      toMain: 0,
+      quotaBackendBytes: 0,
+      backendBatchLimit: 10_000,
+      backendBatchIntervalMs: 0,
+      maxLearners: 1,
+      warningApplyDurationMs: Infinity,
+      logLevel: "error",
+    },
+    {
+      post: (message) => assert.ifError(message.type === "fatal" ? message.message : null),
+      fromMain,
+      toMain: { send: () => true },
+      reply: () => {},
+      crc32c,
+      schedule: (run) => void setImmediate(run),
+      clock: performance,
+      registry: new Registry(),
+      logger: silentLogger,
+      ...overrides,
+    },
+  );
 }
 
 /** Runs an apply thread on the call records, and then on one batch of entries whose call IDs start at 1. */
@@ -37,34 +74,7 @@ async function run(
   const reply = (bytes: Uint8Array, length: number): void => {
     sent.push({ responses: parseReplies(bytes, length).length, bytes: length, reported });
   };
-  const thread = await ApplyThread.start(
-    {
-      backendPath: join(dir, "db"),
-      snapshotDir: dir,
-      memberId: 1n,
-      clusterId: 1n,
-      methods,
-      toApply: fromMain.handle,
-      toMain: 0,
-      quotaBackendBytes: 0,
-      backendBatchLimit: 10_000,
-      backendBatchIntervalMs: 0,
-      maxLearners: 1,
-      warningApplyDurationMs: Infinity,
-      logLevel: "error",
-    },
-    {
-      post: (message) => assert.ifError(message.type === "fatal" ? message.message : null),
-      fromMain,
-      toMain: { send },
-      reply,
-      crc32c,
-      schedule: (run) => void setImmediate(run),
-      clock: performance,
-      registry: new Registry(),
-      logger: silentLogger,
-    },
-  );
+  const thread = await startThread(dir, fromMain, { toMain: { send }, reply });
   t.after(() => {
     fromMain.close();
     rmSync(dir, { recursive: true });
@@ -117,4 +127,23 @@ test("the main thread learns of a lease before a watcher sees a key with it, als
   const withEvents = (await run(t, [grant(1), put], streams.flat())).filter(({ bytes }) => bytes > value.length);
   assert.ok(withEvents.length > 1, "the events were sent in parts");
   assert.equal(withEvents[0]!.reported, 1);
+});
+
+test("resumes an interrupted compaction at startup", async (t) => {
+  const dir = temporaryDirOf(t);
+  const backend = LmdbBackend.open({ dbPath: join(dir, "db"), ...lmdbBackendDefaults, onFatal: assert.ifError });
+  const harness = await Harness.open({ backend });
+  harness.compactor.stop();
+  for (let i = 0; i < 3; i++) harness.applyAsFollower({ put: { key: Buffer.from("key") } });
+  harness.applyAsFollower({ compaction: { revision: 4 } });
+  await backend.flush();
+  await backend.close();
+
+  const messages: string[] = [];
+  const logger: Logger = { ...silentLogger, info: (message) => void messages.push(message), named: () => logger };
+  const fromMain = new Mailbox(1 << 20);
+  t.after(() => fromMain.close());
+  const thread = await startThread(dir, fromMain, { logger });
+  await thread.handle({ type: "stop" });
+  assert.ok(messages.includes("resume scheduled compaction"), messages.join());
 });

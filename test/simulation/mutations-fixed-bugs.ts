@@ -25,6 +25,7 @@ export const fixedBugMutations: readonly Mutation[] = [
   {
     name: "held messages wait for a progress report",
     rule: "a member recovers from a full mailbox",
+    test: { file: "src/server/raft/wake-ups", name: "held for a full mailbox" },
     edits: [edit("server/raft/raft-loop", "this.#demand.tick() || apply.blocked", "this.#demand.tick()")],
   },
   {

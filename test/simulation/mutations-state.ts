@@ -96,6 +96,7 @@ const leases: readonly Mutation[] = [
   {
     name: "revokes are not checked",
     rule: "a nonexistent lease cannot be revoked",
+    test: { file: "src/apply/leases/leases", name: "grant and revoke return" },
     edits: [
       edit(
         "apply/write/lease-writer",
@@ -173,6 +174,7 @@ const compaction: readonly Mutation[] = [
   {
     name: "an interrupted compaction is not resumed",
     rule: "every member removes compacted revisions",
+    test: { file: "src/apply/apply-thread", name: "resumes an interrupted compaction" },
     edits: [edit("apply/apply-thread", "        compactor.resume();\n", "")],
   },
 ];
@@ -250,6 +252,7 @@ const database: readonly Mutation[] = [
   {
     name: "database checksums are not verified",
     rule: "corruption is detected",
+    test: { file: "src/storage/backend/corruption", name: "in-memory backend detects" },
     edits: [
       edit("storage/backend/memory-backend", "if (isCorrupt)", "if (false)"),
       edit("storage/backend/memory-backend", "if (this.#corruptSmall.get(bucket).has(text))", "if (false)"),

@@ -5,6 +5,7 @@ const events: readonly Mutation[] = [
   {
     name: "the first event is lost during catch-up",
     rule: "a watcher sees every event from its start revision",
+    test: { file: "src/apply/watch/watches", name: "history is sent with" },
     edits: [edit("apply/watch/catch-up", "if (main < watchers.minRevision(", "if (main <= watchers.minRevision(")],
   },
   {
@@ -32,6 +33,7 @@ const events: readonly Mutation[] = [
   {
     name: "a watcher dropped from a catch-up restarts from revision 1",
     rule: "a watcher sees an event once",
+    test: { file: "src/apply/watch/etcd-bugs", name: "of a slow stream" },
     edits: [
       edit(
         "apply/watch/catch-up",
@@ -72,6 +74,7 @@ const events: readonly Mutation[] = [
   {
     name: "the event before a snapshot is repeated",
     rule: "a watcher sees an event once",
+    test: { file: "src/apply/watch/etcd-bugs", name: "before a snapshot is installed" },
     edits: [
       edit(
         "apply/watch/synced-watchers",
@@ -83,11 +86,13 @@ const events: readonly Mutation[] = [
   {
     name: "watchers are not notified of a snapshot",
     rule: "a watcher sees the events that an installed snapshot adds",
+    test: { file: "src/apply/watch/etcd-bugs", name: "before a snapshot is installed" },
     edits: [edit("apply/watch/synced-watchers", "this.#fallBehind(this.#notifiedRevision + 1, false);", "")],
   },
   {
     name: "watchers become synced one revision early",
     rule: "an unsynced watcher becomes synced only once it has every event",
+    test: { file: "src/apply/watch/etcd-bugs", name: "before a snapshot is installed" },
     edits: [
       edit(
         "apply/watch/catch-up",
