@@ -453,6 +453,7 @@ function stateOf(server: EtcdServer): ServerState {
     ...unknownState,
     hasLeader: server.core.leader !== 0n,
     isLearner: server.core.cluster.view.local?.isLearner === true,
+    isServingLearner: server.core.cluster.view.isServingLearner,
     isAuthOn: server.core.requests.callers.isAuthOn,
     alarms: server.core.alarms.map(({ alarm }) => alarm),
     isDiverged: server.core.isDiverged,

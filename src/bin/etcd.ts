@@ -293,6 +293,7 @@ class Member {
   }
 
   async #close(): Promise<void> {
+    this.#server?.core.priority.stop();
     await this.#api?.close();
     await this.#server?.stop();
     this.#logger.info("closed etcd server");

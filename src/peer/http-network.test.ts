@@ -537,6 +537,10 @@ describe("members on real sockets", () => {
       { topic: "members" },
       { topic: "promote", id: 7n, token: undefined, needsAdmin: false },
     ]);
+    b.responses = { bid: { value: "backing-off" } };
+    const bid = { topic: "bid", id: 2n ** 64n - 1n, priority: 3 } as const;
+    assert.deepEqual([await call(bid), b.requests.at(-1)], [b.responses.bid, bid]);
+    for (const priority of [0, 0.5, NaN]) assert.equal(await call({ ...bid, priority }), null);
     b.responses = { hashKv: { error: new ErrCompacted() } };
     const rejected = await call({ topic: "hashKv", revision: 1 });
     assert.ok(rejected !== null && "error" in rejected && rejected.error instanceof ErrCompacted);

@@ -19,6 +19,7 @@ export type { MaintenanceReport, StorageSize } from "./maintenance-report.js";
 export { NoNetwork } from "./no-network.js";
 export type { PeerGuard, PeerHandler, PeerNetwork, PeerReport, SnapshotBytes } from "./network.js";
 export type {
+  BidVerdict,
   ClusterMembers,
   LeaseStatus,
   PeerRpcResponse,

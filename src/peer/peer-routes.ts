@@ -19,7 +19,7 @@ import {
 import type { CallerCheck } from "./caller-check.js";
 import { formatMaintenanceReport } from "./maintenance-report.js";
 import type { PeerHandler } from "./network.js";
-import { BodyTooLargeError, historyHeaders, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
+import { BodyTooLargeError, historyHeaders, idOf, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
 import * as words from "./peer-error-texts.js";
 import { founderPath, type Founder, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 
@@ -106,6 +106,17 @@ async function health(member: PeerHandler, request: IncomingMessage): Promise<Pe
   if (request.headers["x-etcd-cluster-id"] !== memberIdText(member.clusterId))
     return errorResponse(412, words.clusterMismatch);
   const result = await callHandler(member, { topic: "health" });
+  return result !== null && "value" in result ? { status: 200, body: String(result.value) } : internalError;
+}
+
+async function bid(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+  if (request.headers["x-etcd-cluster-id"] !== memberIdText(member.clusterId))
+    return errorResponse(412, words.clusterMismatch);
+  const fields = JSON.parse((await wholeBody(request, bodyBytesMax)).toString()) as Record<string, unknown>;
+  const [id, priority] = [idOf(String(fields["id"])), fields["priority"]];
+  if (id === null || typeof priority !== "number" || !Number.isSafeInteger(priority) || priority <= 0)
+    return errorResponse(400, "error unmarshalling request");
+  const result = await callHandler(member, { topic: "bid", id, priority });
   return result !== null && "value" in result ? { status: 200, body: String(result.value) } : internalError;
 }
 
@@ -216,6 +227,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/version": ["GET", version],
   "/downgrade/enabled": ["GET", downgradeEnabled],
   [founderPath]: ["GET", founder],
+  "/members/bid": ["POST", bid],
   "/members/hashkv": ["GET", hashKv],
   "/members/health": ["GET", health],
   "/members/maintenance": ["GET", maintenance],
@@ -228,6 +240,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
 /** etcd has no such routes, so they exist only for callers that identify as etcd-ts. */
 const extensionPaths: ReadonlySet<string> = new Set([
   founderPath,
+  "/members/bid",
   "/members/replace",
   "/members/health",
   "/members/maintenance",

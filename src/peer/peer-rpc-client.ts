@@ -10,7 +10,7 @@ import {
   errorOf,
   GrpcCode,
 } from "../proto/errors/index.js";
-import { parseMembers } from "../state/membership/index.js";
+import { memberIdText, parseMembers } from "../state/membership/index.js";
 import {
   decodeLeaseInternalResponse,
   decodeLeaseKeepAliveResponse,
@@ -29,7 +29,14 @@ import {
   learnerNotReady,
   notLearner,
 } from "./peer-error-texts.js";
-import { founderPath, peerHealths, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
+import {
+  bidVerdicts,
+  founderPath,
+  peerHealths,
+  type PeerRpcRequest,
+  type PeerRpcResponse,
+  type PeerTopic,
+} from "./peer-rpc.js";
 
 const responseBytesMax = 64 << 20;
 /**
@@ -166,6 +173,17 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     read: ({ status, text }) => {
       if (status === 404) return { value: null };
       return status === 200 ? { value: peerHealths.find((health) => health === text) ?? "sick" } : null;
+    },
+  },
+  bid: {
+    request: ({ id, priority }) => ({
+      method: "POST",
+      path: "/members/bid",
+      body: JSON.stringify({ id: memberIdText(id), priority }),
+    }),
+    read: ({ status, text }) => {
+      if (status === 404) return { value: null };
+      return status === 200 ? { value: bidVerdicts.find((verdict) => verdict === text) ?? "busy" } : null;
     },
   },
   founder: {

@@ -64,6 +64,10 @@ export interface Founder {
 export const peerHealths = ["healthy", "slow", "stalled", "sick", "full", "withdrawn"] as const;
 export type PeerHealth = (typeof peerHealths)[number];
 
+/** Response of POST /members/bid: whether the leader hands over to the sender, or why it does not. */
+export const bidVerdicts = ["accepted", "outranked", "new-leader", "backing-off", "busy", "not-ready"] as const;
+export type BidVerdict = (typeof bidVerdicts)[number];
+
 /** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */
 interface Topics {
   version: { readonly request: object; readonly response: MemberVersions };
@@ -114,6 +118,11 @@ interface Topics {
   founder: { readonly request: object; readonly response: Founder | null };
   /** GET /members/health, an etcd-ts extension. Returns null if the peer does not have this route (404). */
   health: { readonly request: object; readonly response: PeerHealth | null };
+  /**
+   * POST /members/bid, an etcd-ts extension. Asks the leader to hand over to member `id`. Returns null if the peer does
+   * not have this route (404).
+   */
+  bid: { readonly request: { readonly id: bigint; readonly priority: number }; readonly response: BidVerdict | null };
   /** GET /downgrade/enabled. The peer responds after a linearizable read. */
   downgradeEnabled: { readonly request: object; readonly response: boolean };
 }

@@ -194,6 +194,8 @@ const rows: Readonly<Record<OptionName, Row>> = {
     "src/server/withdrawal/withdrawal.test.ts",
     "--withdraw-when-isolated",
   ],
+  "leader-priority": ["has no such option", "test/e2e/cluster/leader-priority.test.ts", "--leader-priority"],
+  "serve-as-learner": ["has no such option", "test/e2e/cluster/serving-learner.test.ts", "--serve-as-learner"],
   "wait-for-peers": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--wait-for-peers"],
   "check-membership": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--check-membership"],
   "expected-history": ["has no such option", "test/e2e/cluster/wait-for-peers.test.ts", "--expected-history"],

@@ -40,6 +40,8 @@ const extensionFlags: readonly string[] = [
   "load-accounting",
   "contain-growth",
   "withdraw-when-isolated",
+  "leader-priority",
+  "serve-as-learner",
   "rejoin-after-loss",
   "wait-for-peers",
   "check-membership",

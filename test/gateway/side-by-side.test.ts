@@ -29,6 +29,7 @@ const needsEtcd = { skip: cache.kind === "ready" ? false : cache.reason };
 const state: ServerState = {
   hasLeader: true,
   isLearner: false,
+  isServingLearner: false,
   isAuthOn: false,
   alarms: [],
   isDiverged: false,

@@ -22,7 +22,14 @@ export const extendedFiles: readonly string[] = [
   ]),
   ...inDirectory("test/fuzz", ["json", "proto", "txn"]),
   ...inDirectory("test/gateway", ["node-http", "side-by-side"]),
-  ...inDirectory("test/e2e/cluster", ["migrate-page", "migration", "mixed", "read-retry", "switch-binaries"]),
+  ...inDirectory("test/e2e/cluster", [
+    "learner-with-etcd",
+    "migrate-page",
+    "migration",
+    "mixed",
+    "read-retry",
+    "switch-binaries",
+  ]),
   "test/e2e/comparison/under-faults",
   "test/e2e/data-dir/with-etcd",
   ...inDirectory("test/e2e", [

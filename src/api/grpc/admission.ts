@@ -37,10 +37,10 @@ export function admissionError(
 }
 
 /**
- * Returns true if a learner serves the current call. Learners serve Status, Snapshot, Load and serializable ranges, which
- * need no peers.
+ * Returns true if every learner serves the current call: Status, Snapshot, Load and serializable ranges, which need no
+ * peers.
  */
-export function isServedByLearners({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
+function isServedByLearners({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
   const { path } = servedMethods[method]!;
   if (path === "/etcdserverpb.Maintenance/Status" || path === "/etcdserverpb.Maintenance/Snapshot") return true;
   if (path === "/loadpb.Load/List") return true;
@@ -48,6 +48,15 @@ export function isServedByLearners({ method, bytes, messageStart, messageEnd }: 
   // Admit a malformed request, so that the client gets the parse error.
   if (validate(RangeRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;
   return decodeRangeRequest(bytes, messageStart, messageEnd).serializable;
+}
+
+/** Whether each method changes the cluster's members or its version. */
+const changesCluster = servedMethods.map(({ path }) => /\.Cluster\/(?!MemberList$)|\/Downgrade$/.test(path));
+
+/** Returns true if this member is a learner that must reject the current call. */
+export function isRejectedAsLearner({ cluster: { view } }: MemberCore, record: CallBatchReader): boolean {
+  if (view.local?.isLearner !== true) return false;
+  return view.isServingLearner ? changesCluster[record.method]! : !isServedByLearners(record);
 }
 
 /** The calls that describe a member without returning its keys, and that need no peers. */

@@ -11,7 +11,7 @@ import { CallFlag, CallKind, MetadataTag, type CallBatchReader } from "../../pla
 import { CallEventKind } from "../../proto/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import { isServedWhileWithdrawn } from "./admission.js";
+import { isRejectedAsLearner, isServedWhileWithdrawn } from "./admission.js";
 import { CallTunnel } from "./call-tunnel.js";
 import type { Connections } from "./connections.js";
 import type { HeldCall, HeldCalls } from "./held-calls.js";
@@ -75,7 +75,7 @@ export class CallForwarder {
   #peerFor(record: CallBatchReader): Member | undefined {
     const { core } = this.#options.server;
     if ((record.flags & localFlags) !== 0 || core.isDiverged || isServedWhileWithdrawn(record)) return undefined;
-    if (core.cluster.view.local?.isLearner === true) return undefined;
+    if (isRejectedAsLearner(core, record)) return undefined;
     const { path, serverStreams } = servedMethods[record.method]!;
     const isLasting = serverStreams || blockingPaths.has(path) || (record.flags & CallFlag.Waiter) !== 0;
     const peers = core.withdrawal.peersToForwardTo(isLasting ? "streams" : "calls");

@@ -20,7 +20,7 @@ import { ErrDiverged, ErrTooManyRequests } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
 import { LoadAccounts } from "../load/load-accounts.js";
-import { isServedByLearners, isServedWhileDiverged, admissionError } from "./admission.js";
+import { isRejectedAsLearner, isServedWhileDiverged, admissionError } from "./admission.js";
 import { CallAuthorizer } from "./call-authorizer.js";
 import { CallContext } from "./call-context.js";
 import { CallForwarder } from "./call-forwarder.js";
@@ -252,8 +252,7 @@ export class Dispatcher {
     this.#observer.started(record);
     // As in etcd, the server's own health-check reads are allowed on a learner.
     const isInternal = (record.flags & CallFlag.Root) !== 0;
-    const isUnsupportedOnLearner =
-      core.cluster.view.local?.isLearner === true && !isInternal && !isServedByLearners(record);
+    const isUnsupportedOnLearner = !isInternal && isRejectedAsLearner(core, record);
     const isWithheld = core.isDiverged && !isInternal && !isServedWhileDiverged(core, record);
     const error = isWithheld ? new ErrDiverged() : admissionError(core, record.flags, isUnsupportedOnLearner);
     if (error !== null) this.#call.fail(error);

@@ -85,7 +85,7 @@ export function healthCheckHandlers(options: HealthChecksOptions): ReadonlyMap<s
 }
 
 /** Returns the checks that a request for the whole probe reports. */
-function selectChecks({ logger, record }: HealthChecksOptions, probe: Probe, excluded: string[]): NamedCheck[] {
+function selectChecks({ logger, record, state }: HealthChecksOptions, probe: Probe, excluded: string[]): NamedCheck[] {
   const { type, checks, preconditions = {} } = probe;
   const known = ["", ...Object.keys({ ...checks, ...preconditions })];
   const unknown = [...new Set(excluded)].filter((name) => !known.includes(name)).map((name) => quoteText(name));
@@ -98,7 +98,8 @@ function selectChecks({ logger, record }: HealthChecksOptions, probe: Probe, exc
     if (reason === undefined) record({ kind: "unlisted", type, name });
     else failing.push([name, () => reason]);
   }
-  return failing.length > 0 ? failing : Object.entries(checks).filter(([name]) => !excluded.includes(name));
+  const skipped = state().isServingLearner ? [...excluded, "non_learner"] : excluded;
+  return failing.length > 0 ? failing : Object.entries(checks).filter(([name]) => !skipped.includes(name));
 }
 
 async function respond(

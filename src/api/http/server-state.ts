@@ -5,6 +5,8 @@
 export interface ServerState {
   readonly hasLeader: boolean;
   readonly isLearner: boolean;
+  /** See `ClusterView.isServingLearner`. */
+  readonly isServingLearner: boolean;
   readonly isAuthOn: boolean;
   /** Active alarms as etcdserverpb.AlarmType numbers, in the order of the alarm list. */
   readonly alarms: readonly number[];
@@ -23,6 +25,7 @@ export interface ServerState {
 export const unknownState: ServerState = {
   hasLeader: false,
   isLearner: false,
+  isServingLearner: false,
   isAuthOn: false,
   alarms: [],
   isDiverged: false,

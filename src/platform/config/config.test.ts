@@ -140,7 +140,7 @@ describe("the option table", () => {
   });
 
   test("has etcd's flags, and its extensions", () => {
-    assert.equal(Object.keys(options).length, 141);
+    assert.equal(Object.keys(options).length, 144);
     for (const [name, { help }] of Object.entries(options))
       assert.match(help, /^\S.*\.( \(etcd-ts extension\))?$/, name);
   });
@@ -154,4 +154,8 @@ test("--wait-for-peers is rejected with options under which it cannot work", () 
   assert.deepEqual(failure(["--wait-for-peers"]), [1, "--wait-for-peers requires --rejoin-after-loss"]);
   assert.deepEqual(failure([...both, "--pre-vote=false"]), [1, "--wait-for-peers requires --pre-vote"]);
   assert.match(failure([...both, "--discovery-token=a", "--discovery-endpoints=http://a:1"])[1], /--discovery-token$/);
+});
+
+test("--serve-as-learner is rejected with the option that would promote the learner", () => {
+  assert.match(failure(["--serve-as-learner", "--rejoin-after-loss"])[1], /promotes a learner$/);
 });

@@ -87,6 +87,8 @@ function validateConfig(config: Config, given: OptionValues): void {
   checkAdvertised(config);
   checkDiscovery(config, given);
   checkWaitForPeers(config);
+  if (config.serveAsLearner && config.rejoinAfterLoss)
+    throw new ConfigError("--serve-as-learner cannot be used with --rejoin-after-loss, which promotes a learner");
   if (config.forceNewClusterKeepWal && !config.forceNewCluster)
     throw new ConfigError("--force-new-cluster-keep-wal requires --force-new-cluster");
   checkTicks(config);

@@ -383,6 +383,16 @@ export const options = {
     default: false,
     help: "Also withdraw from service, as with --auto-withdraw, when this member can reach none of its peers. It then ends its clients' watches, even if the whole cluster is down and they have no other member to use. (etcd-ts extension)",
   }),
+  "leader-priority": integer({
+    section: "clustering",
+    default: 0,
+    help: "Preference for this member as the leader. A leader hands over to a healthy voter with a higher priority. Elections ignore it. (etcd-ts extension)",
+  }),
+  "serve-as-learner": boolean({
+    section: "clustering",
+    default: false,
+    help: "While this member is a learner, serve watches and linearizable reads, and forward writes and lease renewals to the leader, as a follower does. It then neither raises nor clears alarms by itself. (etcd-ts extension)",
+  }),
   "divergence-check": boolean({
     section: "clustering",
     default: true,

@@ -18,6 +18,7 @@ export interface ClusterState {
 
 export class ClusterView implements Membership {
   readonly #localId: bigint;
+  readonly #servesAsLearner: boolean;
   #members: ReadonlyMap<bigint, Member> = new Map();
   readonly removed = new Set<bigint>();
   /** The cluster version, such as "3.7.0", or null until the cluster has one. */
@@ -25,7 +26,9 @@ export class ClusterView implements Membership {
   downgrade: DowngradeInfo;
   readonly #joined: readonly Member[];
 
-  constructor(localId: bigint, { members, removedMembers, clusterVersion, downgrade, joined = [] }: ClusterState) {
+  constructor(localId: bigint, state: ClusterState, servesAsLearner = false) {
+    const { members, removedMembers, clusterVersion, downgrade, joined = [] } = state;
+    this.#servesAsLearner = servesAsLearner;
     this.#localId = localId;
     this.#joined = joined;
     this.version = clusterVersion;
@@ -48,6 +51,10 @@ export class ClusterView implements Membership {
   }
   get local(): Member | undefined {
     return this.#members.get(this.#localId);
+  }
+  /** Whether --serve-as-learner is in effect. That includes the time before the member has applied its own addition. */
+  get isServingLearner(): boolean {
+    return this.#servesAsLearner && this.local?.isLearner !== false;
   }
   /** All members except this one. */
   get others(): readonly Member[] {

@@ -26,6 +26,7 @@ import { Downgrades } from "./downgrades.js";
 import { LeaderCalls } from "../requests/leader-calls.js";
 import { LeaderTransfer } from "./leader-transfer.js";
 import { Reconfiguration } from "./reconfiguration.js";
+import { Bids } from "../priority/bids.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { TimeoutErrorSource } from "../requests/proposals.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
@@ -52,6 +53,7 @@ export class Cluster implements TimeoutErrorSource {
   readonly leaderCalls: LeaderCalls;
   readonly barriers: Barriers;
   readonly reconfiguration: Reconfiguration;
+  readonly bids: Bids;
   readonly transfer: LeaderTransfer;
   readonly versions: ClusterVersions;
   readonly downgrades: Downgrades;
@@ -64,14 +66,15 @@ export class Cluster implements TimeoutErrorSource {
   constructor(options: ClusterOptions, state: ClusterState) {
     const { config, identity } = options;
     this.#options = options;
-    this.view = new ClusterView(identity.memberId, state);
+    this.view = new ClusterView(identity.memberId, state, config.serveAsLearner);
     const electionMs = config.electionTimeout;
     const timeoutMs = requestTimeoutMs(config);
     const common = { ...options, localId: identity.memberId, view: this.view, electionMs, timeoutMs };
     this.leaderCalls = new LeaderCalls(common);
     this.barriers = new Barriers(common);
     this.#confChanges = new ConfChanges(common);
-    this.transfer = new LeaderTransfer(common);
+    this.bids = new Bids(common);
+    this.transfer = new LeaderTransfer({ ...common, bids: this.bids });
     const { barriers, leaderCalls } = this;
     this.reconfiguration = new Reconfiguration({
       ...common,

@@ -13,6 +13,7 @@ class Harness {
   steppedDown = 0;
   readonly transfers: bigint[] = [];
   readonly active = new Map<bigint, number>();
+  readonly priorities = new Map<bigint, number>();
   followers: MemberProgress[] = [];
   readonly log = { commitIndex: 10, lastIndex: 10 };
   readonly subject: LeaderTransfer;
@@ -39,6 +40,7 @@ class Harness {
     this.subject = new LeaderTransfer({
       localId: 1n,
       view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
+      bids: { priorityOf: (id) => this.priorities.get(id) ?? 0 },
       network: { activeSince: (id) => this.active.get(id) ?? null },
       electionMs: 1000,
       timeoutMs: 7000,
@@ -154,4 +156,12 @@ test("MoveLeader has no server-side timeout, and a canceled call gets no respons
   harness.lead = 2n;
   harness.subject.leaderChanged();
   assert.deepEqual(results, [null]);
+});
+
+test("a leader that shuts down prefers the connected voter with the highest priority", () => {
+  const harness = new Harness(4);
+  harness.active.set(2n, 100).set(3n, 200);
+  harness.priorities.set(3n, 1).set(4n, 2);
+  harness.subject.transferBeforeShutdown(() => {});
+  assert.deepEqual(harness.transfers, [3n]);
 });

@@ -22,6 +22,7 @@ import {
 import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { MemberProgress, RaftNode } from "../../raft/index.js";
+import type { Bids } from "../priority/bids.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
@@ -36,6 +37,7 @@ const lingerTicks = 2;
 interface LeaderTransferOptions {
   readonly localId: bigint;
   readonly view: ClusterView;
+  readonly bids: Pick<Bids, "priorityOf">;
   readonly network: Pick<PeerNetwork, "activeSince">;
   readonly electionMs: number;
   /** How long a leader that is shutting down waits for a successor. */
@@ -102,9 +104,12 @@ export class LeaderTransfer {
     return raft.leader === localId && view.voters.length > 1 ? timeoutMs : 0;
   }
 
-  /** Hands leadership to the voter whose connection is the oldest. Calls `done` once the shutdown may continue. */
+  /**
+   * Hands leadership to the voter with the highest priority, and among those to the one whose connection is the oldest.
+   * Calls `done` once the shutdown may continue.
+   */
   transferBeforeShutdown(done: (error: EtcdError | null) => void): void {
-    const { localId, logger, network, nowMs, raft, timeoutMs, view } = this.#options;
+    const { bids, localId, logger, network, nowMs, raft, timeoutMs, view } = this.#options;
     if (this.shutdownTransferMsMax === 0) {
       logger.info(
         raft.leader === localId
@@ -117,7 +122,7 @@ export class LeaderTransfer {
     const [successor] = view.voters
       .map(({ id }) => ({ id, sinceMs: network.activeSince(id) }))
       .filter(({ id, sinceMs }) => id !== localId && sinceMs !== null)
-      .sort((a, b) => a.sinceMs! - b.sinceMs!);
+      .sort((a, b) => bids.priorityOf(b.id) - bids.priorityOf(a.id) || a.sinceMs! - b.sinceMs!);
     if (successor === undefined) return done(new ErrUnhealthy());
     this.#startTransfer(successor.id, nowMs() + timeoutMs, (error) => {
       if (error === null) this.#linger = { ticks: lingerTicks, done: () => done(null) };

@@ -19,7 +19,7 @@ const retryMs = 1000;
 
 interface OrphanedAlarmsOptions {
   readonly space: Pick<SpaceGuard, "alarms" | "isNearQuota">;
-  readonly view: Pick<ClusterView, "removed">;
+  readonly view: Pick<ClusterView, "removed" | "isServingLearner">;
   readonly raft: Pick<RaftLoop, "leader">;
   readonly requests: Pick<Requests, "proposeInternal">;
   readonly logger: Logger;
@@ -46,6 +46,7 @@ export class OrphanedAlarms {
     if (space.alarms.length === 0 && this.#restoredIds.length === 0) return;
     const ids = noSpaceIds(space.alarms);
     this.#restoredIds = this.#restoredIds.filter((id) => ids.includes(id));
+    if (view.isServingLearner) return;
     if (raft.leader === none || space.isNearQuota || nowMs - this.#proposedMs < retryMs) return;
     for (const memberID of ids.filter((id) => view.removed.has(id) || this.#restoredIds.includes(id))) {
       this.#proposedMs = nowMs;

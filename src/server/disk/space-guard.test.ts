@@ -30,6 +30,7 @@ class Harness {
   active: number[] = [noSpace, corrupt];
   readonly disk = new FakeDisk(2 ** 30);
   readonly withdrawal = { hasQuorumWithSpace: false as boolean | null };
+  readonly view = { isServingLearner: false };
   readonly guard: SpaceGuard;
   /** Calls that failed with an error. */
   readonly failed: MemberHarness["failed"];
@@ -51,6 +52,7 @@ class Harness {
         apply: { ...dependencies.apply, progress },
         alarmBoard: { read: () => this.active },
         disk: this.disk.space,
+        view: this.view,
         withdrawal: this.withdrawal,
         requests: { proposals: { heldBytes: 0 } },
       },
@@ -178,4 +180,13 @@ test("a low disk raises the alarm only while no quorum has space", async () => {
   assert.deepEqual(stateAfter({ hasQuorumWithSpace: false }), [true, false]);
   assert.deepEqual(stateAfter({ hasQuorumWithSpace: true }), [false, true]);
   assert.ok(diskStates.at(-1)!.isRaised, "it clears the alarm although it has not seen it applied");
+});
+
+test("a serving learner over its quota rejects its own clients' writes at once, and raises no alarm", () => {
+  const harness = new Harness("1000", 1000);
+  harness.view.isServingLearner = true;
+  assert.equal(harness.exceeds(RequestField.Put, put(10)), true);
+  harness.guard.rejectWithNoSpace(1);
+  harness.guard.appliedBeyondQuota(2);
+  assert.deepEqual([harness.raised, [...harness.failed.keys()]], [0, [1, 2]]);
 });

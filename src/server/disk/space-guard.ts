@@ -3,6 +3,7 @@
  * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm, which stops
  * all writes in the cluster. But a member with a low disk raises no alarm if a quorum has space without it. It then stores
  * no entries until it has space again, and rejects those of its clients' writes that it cannot forward.
+ * A serving learner raises no alarm for its quota either. It only rejects its own clients' writes.
  *
  * Thread: main.
  */
@@ -11,6 +12,7 @@ import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
 import type { Append, Proposal } from "../../raft/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
+import type { ClusterView } from "../cluster/cluster-view.js";
 import type { Publisher } from "../cluster/publisher.js";
 import type { Proposals } from "../requests/proposals.js";
 import type { Withdrawal } from "../withdrawal/withdrawal.js";
@@ -20,6 +22,7 @@ type Dependencies = Pick<
   MemberDependencies,
   "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk"
 > & {
+  readonly view: Pick<ClusterView, "isServingLearner">;
   readonly withdrawal: Pick<Withdrawal, "hasQuorumWithSpace">;
   readonly requests: { readonly proposals: Pick<Proposals, "heldBytes"> };
 };
@@ -118,7 +121,7 @@ export class SpaceGuard {
    */
   rejectWithNoSpace(callId: number): void {
     const { nowMs, replies } = this.#dependencies;
-    if (this.#isRaised || this.dropsEntries) replies.error(callId, new ErrNoSpace());
+    if (!this.#mayRaise || this.dropsEntries) replies.error(callId, new ErrNoSpace());
     else this.#pendingRejections.push({ callId, untilMs: nowMs() + this.#timeoutMs });
   }
 
@@ -127,7 +130,7 @@ export class SpaceGuard {
    * waiting.
    */
   appliedBeyondQuota(callId: number): void {
-    if (!this.#isRaised) this.#publisher.raiseNoSpace();
+    if (this.#mayRaise) this.#publisher.raiseNoSpace();
     if (callId !== 0) this.rejectWithNoSpace(callId);
   }
 
@@ -152,6 +155,7 @@ export class SpaceGuard {
     // `#updateDiskAlarm` proposes the alarm for a low disk.
     if (isDiskLow && cost > 0) return true;
     if (this.#quota.allows(cost, extraBytes)) return false;
+    if (this.#dependencies.view.isServingLearner) return true;
     this.#dependencies.logger.warn("message exceeded backend quota; raising alarm", {
       "quota-size-bytes": this.#dependencies.config.quotaBackendBytes,
       "message-cost-bytes": cost,
@@ -166,6 +170,10 @@ export class SpaceGuard {
     this.#blindClears = low && this.#hasDropped ? blindClearsMax : Math.max(0, this.#blindClears - 1);
     const isRaised = this.#isRaised || (!low && this.#blindClears > 0);
     this.#publisher.updateDiskAlarm({ low, isRaised, isOverQuota: !this.#quota.allows(1) });
+  }
+
+  get #mayRaise(): boolean {
+    return !this.#isRaised && !this.#dependencies.view.isServingLearner;
   }
 
   /** Whether a CORRUPT alarm is active for any member. */

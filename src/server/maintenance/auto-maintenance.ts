@@ -155,7 +155,8 @@ export class AutoMaintenance {
     this.#decidedMs = performance.now();
     if (this.#isDefragmenting) return { kind: "wait" };
     if (this.#isDue) return this.#tryToDefragment(sizes, local);
-    const mayDisarm = hasNoSpaceAlarm && performance.now() - this.#disarmMs >= disarmPauseMs;
+    const { isServingLearner } = this.#options.core.cluster.view;
+    const mayDisarm = hasNoSpaceAlarm && !isServingLearner && performance.now() - this.#disarmMs >= disarmPauseMs;
     const decision: Decision = mayDisarm ? await this.#tryToDisarm() : { kind: "wait" };
     return shortage ?? decision;
   }

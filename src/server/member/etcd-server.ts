@@ -280,6 +280,7 @@ export class EtcdServer {
       progress: storage.apply.progress,
     });
     defragmentations.subscribe(this.commitMonitor);
+    defragmentations.subscribe(core.priority);
     this.#ticker = new Ticker({
       intervalMs: this.config.heartbeatInterval,
       nowMs: () => performance.now(),

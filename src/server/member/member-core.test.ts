@@ -661,3 +661,25 @@ test("calls stateChanged after a promoted learner has become a voter", () => {
   core.onApplyEvent(event);
   assert.deepEqual(observed, [false]);
 });
+
+test("a serving learner that keeps receiving entries still checks how far it is behind", () => {
+  const readRequestsOf = (flags: readonly string[]): number => {
+    const harness = new MemberHarness(2, { flags });
+    const { ready } = harness.state;
+    const members = ready.members.map((member) => ({ ...member, isLearner: member.id === 1n }));
+    const confState = { ...emptyConfState, voters: [2n], learners: [1n] };
+    const core = new MemberCore(harness.dependencies, { ...harness.state, ready: { ...ready, confState, members } });
+    core.start();
+    for (let index = 3; index < 33; index++) {
+      const entries = [EntryBatch.single({ term: 2, index, type: EntryType.Normal, data: new Uint8Array() })];
+      const prevTerm = index === 3 ? 1 : 2;
+      core.receiveAll([message("append", { prevIndex: index - 1, prevTerm, entries, commit: index })]);
+      core.onDurable(harness.appends.at(-1)!.token);
+      harness.progress.appliedIndex = harness.progress.flushedIndex = index;
+      core.onProgress();
+      core.tick();
+    }
+    return ofKind("readRequest", harness.sent).length;
+  };
+  assert.deepEqual([readRequestsOf([]), readRequestsOf(["--serve-as-learner"])], [0, 1]);
+});

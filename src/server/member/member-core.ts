@@ -20,6 +20,7 @@ import { OrphanedAlarms } from "../disk/orphaned-alarms.js";
 import { SpaceGuard } from "../disk/space-guard.js";
 import { LeaseKeeper } from "../leases/lease-keeper.js";
 import { PeerLeases } from "../leases/peer-leases.js";
+import { LeaderPriority } from "../priority/leader-priority.js";
 import { FirstElection } from "../raft/first-election.js";
 import { HeartbeatDelays } from "../raft/heartbeat-delays.js";
 import type { RaftListener, RaftLoop } from "../raft/raft-loop.js";
@@ -69,6 +70,7 @@ export class MemberCore implements RaftListener {
   /** Takes the member out of service while it is sick. */
   readonly withdrawal: Withdrawal;
   readonly symptoms: Symptoms;
+  readonly priority: LeaderPriority;
   readonly #orphanedAlarms: OrphanedAlarms;
   readonly #publisher: Publisher;
   readonly #autoCompaction: AutoCompaction | null;
@@ -105,7 +107,7 @@ export class MemberCore implements RaftListener {
     this.#firstElection = new FirstElection(dependencies);
     this.requests = requests;
     this.cluster = new Cluster({ ...parts, ids }, { ...ready, joined });
-    const { barriers, leaderCalls, transfer, view } = this.cluster;
+    const { barriers, bids, leaderCalls, transfer, view } = this.cluster;
     this.tenants = new TenantSettings({ ...parts, view }, ready.tenants);
     const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;
     const checkpointIntervalMs = hasFeature(config, "LeaseCheckpoint") ? checkpointMs : Infinity;
@@ -114,20 +116,22 @@ export class MemberCore implements RaftListener {
     this.leases.restore(ready.leases);
     this.peerLeases = new PeerLeases({ leases: this.leases, raft, requests });
     this.#publisher = new Publisher(parts, ready.clusterVersion);
-    const symptoms = new Symptoms({ ...parts, barriers });
+    const symptoms = new Symptoms({ ...parts, view, barriers });
     const survey = new PeerSurvey({ ...parts, view });
     const withdrawal = new Withdrawal({
       ...parts,
       symptoms,
       survey,
       view,
+      bids,
       transfer,
       barriers,
       publisher: this.#publisher,
     });
     this.symptoms = symptoms;
     this.withdrawal = withdrawal;
-    this.space = new SpaceGuard({ ...parts, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);
+    this.priority = new LeaderPriority({ ...parts, node: raft.node, view, bids });
+    this.space = new SpaceGuard({ ...parts, view, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);
     this.#orphanedAlarms = new OrphanedAlarms({ ...parts, view, space: this.space }, ready.term);
     this.keyIndex = new KeyIndexGuard({
       progress: dependencies.apply.progress,
@@ -239,6 +243,7 @@ export class MemberCore implements RaftListener {
         const mustWait = this.#pauses.isLeaderInDoubt || (this.isLeader && !this.space.admits(message));
         if (mustWait || node.receive(message) === "transferring") this.#hold(message);
       } else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
+      else if (message.kind === "timeoutNow") this.priority.chosen();
     }
     this.raft.pump();
     this.#dependencies.replies.flush();
@@ -337,13 +342,25 @@ export class MemberCore implements RaftListener {
     });
     this.corruption?.tick(now);
     this.symptoms.tick();
+    if (cluster.view.isServingLearner) this.#forgetSilentLeader();
     if (!this.#isQuarantined) this.withdrawal.tick();
+    this.priority.tick(this.withdrawal.isFitToLead && this.#publisher.isPublished && !this.#isDiverged);
     space.tick();
     this.#orphanedAlarms.check(now);
     this.tenants.tick();
     if (!this.#isDiverged) this.leases.tick();
     this.#dependencies.replies.flush();
     requests.checkUnblocked();
+  }
+
+  /**
+   * A learner never campaigns, so Raft would keep its leader indefinitely. Clients that require a leader must learn of
+   * the loss as they do on a voter.
+   */
+  #forgetSilentLeader(): void {
+    if (this.symptoms.leaderSilentMs < 2 * this.#dependencies.config.electionTimeout) return;
+    this.raft.node.stepDown();
+    this.raft.pump();
   }
 
   /** Called when the WAL has made everything up to `token` durable. */
@@ -364,11 +381,13 @@ export class MemberCore implements RaftListener {
     const { proposals, reads } = this.requests;
     const wasLeader = before === this.raft.node.id;
     if (this.isLeader || wasLeader) this.leases.leadershipChanged(this.isLeader);
+    if (this.isLeader) this.priority.becameLeader();
     if (wasLeader) proposals.leaderLost();
     this.#dependencies.stateChanged();
     this.#publisher.leaderChanged(leader !== none);
     if (leader !== none) {
       this.#leaderChanges++;
+      this.symptoms.leaderHeard();
       proposals.proposeHeld();
       reads.resend(this.#dependencies.nowMs());
     }

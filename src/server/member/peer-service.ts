@@ -67,6 +67,8 @@ export class PeerService implements PeerHandler {
     replaceMember: ({ peerURLs }, done) => this.#replace(peerURLs, done),
     maintenance: (_request, done) => this.#handleMaintenance(done),
     health: (_request, done) => this.#handleHealth(done),
+    bid: ({ id, priority }, done) =>
+      this.#options.core.priority.receiveBid(id, priority, (value) => done(value === null ? null : { value })),
     founder: (_request, done) => done({ value: this.#hasHistory ? null : this.#options.identity }),
     downgradeEnabled: (_request, done) => this.#handleDowngradeEnabled(done),
   };
@@ -200,8 +202,9 @@ export class PeerService implements PeerHandler {
   }
 
   #handleHashKv(revision: number, respond: PeerRpcCallback<"hashKv">): void {
-    const { hashes } = this.#options;
-    if (hashes === undefined) return respond(null);
+    const { core, hashes } = this.#options;
+    // A hash that differs would make the leader raise CORRUPT for the whole cluster, and keep a voter from starting.
+    if (hashes === undefined || core.cluster.view.isServingLearner) return respond(null);
     void hashes.hashAt(revision).then((hash) => respond(hash instanceof EtcdError ? { error: hash } : { value: hash }));
   }
 

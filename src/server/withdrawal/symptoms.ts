@@ -7,6 +7,7 @@
 import type { ApplyProgress } from "../../apply/index.js";
 import { Fifo } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
+import type { ClusterView } from "../cluster/cluster-view.js";
 import type { DiskSpace } from "../disk/disk-space.js";
 import { StallClock } from "../member/commit-monitor.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
@@ -29,6 +30,7 @@ const commitsMax = 256;
 interface SymptomsOptions {
   readonly config: Pick<Config, "heartbeatInterval" | "electionTimeout" | "backendBatchInterval">;
   readonly raft: RaftLoop;
+  readonly view: Pick<ClusterView, "isServingLearner">;
   readonly requests: Pick<Requests, "reads" | "confirmLeadership">;
   readonly barriers: Pick<Barriers, "applied">;
   readonly apply: { readonly progress: Readonly<ApplyProgress> };
@@ -79,14 +81,18 @@ export class Symptoms {
     return this.#wal.stalledMs >= this.#periodMs / 5;
   }
 
-  /** Called for each message from the leader. */
+  get leaderSilentMs(): number {
+    return this.#leader.stalledMs;
+  }
+
+  /** Called when the member learns of a leader, and for each further message from it. */
   leaderHeard(): void {
     this.#leaderMessages++;
   }
 
   /** Must be called once per heartbeat interval. */
   tick(): void {
-    const { config, raft, requests, apply, disk } = this.#options;
+    const { config, raft, view, requests, apply, disk } = this.#options;
     const tickMs = config.heartbeatInterval;
     const { flushedIndex } = apply.progress;
     this.#clockMs += tickMs;
@@ -97,7 +103,9 @@ export class Symptoms {
     this.#space.tick(tickMs, 0, disk?.isLow === true);
     this.#tickLag(tickMs);
     this.#tickSlowDisk(tickMs);
-    this.#quiet.tick(tickMs, raft.commitIndex + requests.reads.confirmedCount, apply.progress.watchStreams > 0);
+    // No commit waits for a learner, so it can fall ever further behind while it keeps receiving entries.
+    if (view.isServingLearner) this.#quiet.tick(tickMs, requests.reads.confirmedCount, true);
+    else this.#quiet.tick(tickMs, raft.commitIndex + requests.reads.confirmedCount, apply.progress.watchStreams > 0);
     const mayBeBehind = this.#storage !== null || this.#lagMs >= this.#periodMs / 2;
     // Heartbeats do not tell a follower that it misses entries, so its watches could stay silent without it knowing.
     const isTooQuiet = !raft.isLeader && this.#quiet.stalledMs >= periods.quiet * this.#periodMs;

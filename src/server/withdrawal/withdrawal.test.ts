@@ -35,6 +35,7 @@ class Members {
   readonly all: Withdrawal[];
   /** Pairs of members that cannot reach each other, such as "02". */
   readonly cuts = new Set<string>();
+  readonly priorities = new Map<bigint, number>();
   readonly etcdMembers = new Set<number>();
 
   constructor(count: number, flags: string[] = [], learner = -1) {
@@ -56,11 +57,13 @@ class Members {
     this.all = voters.map((self, i) => {
       const view = {
         voters: voters.filter(({ isLearner }) => !isLearner),
+        isServingLearner: self.isLearner && config.serveAsLearner,
         others: voters.filter((each) => each !== self),
       };
       return new Withdrawal({
         config,
         view,
+        bids: { priorityOf: (id) => this.priorities.get(id) ?? 0 },
         nowMs,
         symptoms: this.symptoms[i]!,
         transfer: this.transfer,
@@ -247,4 +250,42 @@ test("a full learner never needs the alarm, even if it reaches no voter", () => 
   members.cuts.add("01");
   members.after(10);
   assert.equal(members.all[1]!.hasQuorumWithSpace, true);
+});
+
+test("a sick leader prefers a successor with a priority, unless that one is sick too", () => {
+  const successorIf = (condition: keyof typeof conditions): number => {
+    const members = new Members(3).set(2, condition);
+    members.priorities.set(2n, 1);
+    members.after(1);
+    members.set(0, "slow").after(1);
+    return members.leader;
+  };
+  assert.deepEqual([successorIf("sound"), successorIf("slow")], [2, 1]);
+});
+
+test("a member is not fit to lead while it has a problem, or just after one", () => {
+  for (const condition of ["slow", "stalled", "full", "lagging", "cutOff"] as const) {
+    const members = new Members(3);
+    const isFitAfter = (seconds: number): boolean => (members.after(seconds), members.all[2]!.isFitToLead);
+    assert.equal(isFitAfter(1), true);
+    members.set(2, condition);
+    assert.equal(isFitAfter(1), false, condition);
+    members.set(2, "sound");
+    assert.deepEqual([isFitAfter(0.1), isFitAfter(4)], [false, true], condition);
+    members.all[2]!.drain(() => {});
+    assert.deepEqual([isFitAfter(0), isFitAfter(60)], [false, false]);
+  }
+});
+
+test("a serving learner withdraws when it is isolated, or reaches only voters that are cut off", () => {
+  const reasonOf = (flags: string[], cuts: readonly string[]): string | null | undefined => {
+    const members = new Members(4, flags, 3).set(2, "cutOff").set(3, "cutOff");
+    for (const cut of cuts) members.cuts.add(cut);
+    return members.after(5)[3];
+  };
+  for (const cuts of [
+    ["03", "13", "23"],
+    ["03", "13"],
+  ])
+    assert.deepEqual([reasonOf([], cuts), reasonOf(["--serve-as-learner"], cuts)], [null, "isolated"]);
 });

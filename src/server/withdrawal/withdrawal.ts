@@ -12,6 +12,7 @@ import { memberIdText, quorumOf, type Member } from "../../state/membership/inde
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { LeaderTransfer } from "../cluster/leader-transfer.js";
 import type { DiskSpace } from "../disk/disk-space.js";
+import type { Bids } from "../priority/bids.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
@@ -48,7 +49,8 @@ interface WithdrawalOptions {
   readonly symptoms: Pick<Symptoms, "condition" | "isWalSlow">;
   readonly survey: PeerSurvey;
   readonly disk?: Pick<DiskSpace, "isLow"> | undefined;
-  readonly view: Pick<ClusterView, "voters">;
+  readonly view: Pick<ClusterView, "voters" | "isServingLearner">;
+  readonly bids: Pick<Bids, "priorityOf">;
   readonly transfer: Pick<LeaderTransfer, "isCommitting">;
   readonly raft: Pick<RaftLoop, "isLeader" | "node">;
   readonly requests: Pick<Requests, "flush">;
@@ -89,6 +91,12 @@ export class Withdrawal {
   get reason(): string | null {
     const health = this.#health;
     return health.state === "serving" || health.state === "degraded" ? null : health.reason;
+  }
+
+  /** Whether the member is in service, is not being drained, and has not recently been slow or cut off. */
+  get isFitToLead(): boolean {
+    const isRecovering = this.#isWithin(periods.recovery, this.#slowMs) || this.#isWithin(periods.poll, this.#cutOffMs);
+    return this.#health.state === "serving" && this.#drain === null && !isRecovering;
   }
 
   /** For a member whose disk is full, whether a quorum of the other voters has space. Null while that is not known. */
@@ -190,11 +198,12 @@ export class Withdrawal {
     const { voters } = this.#options.survey;
     if (voters.some(({ workingMs }) => this.#isWithin(periods.evidence, workingMs))) return "working";
     const isSilent = voters.every(({ respondedMs }) => !this.#isWithin(periods.evidence, respondedMs));
-    return isSilent ? "silent" : "failing";
+    // The voters that a remote learner reaches may be a minority, while the others continue to commit.
+    return isSilent || this.#options.view.isServingLearner ? "silent" : "failing";
   }
 
   #update(condition: Condition): void {
-    const { config, publisher, logger, nowMs, stateChanged } = this.#options;
+    const { config, view, publisher, logger, nowMs, stateChanged } = this.#options;
     const previous = this.#health;
     const peers = this.#surveyMs === Infinity ? "failing" : this.#peers;
     this.#peersWorkingMs = peers === "working" ? Math.min(this.#peersWorkingMs, nowMs()) : Infinity;
@@ -206,7 +215,7 @@ export class Withdrawal {
       isDrained: this.#isDrained,
       // A member that is still starting has no clients.
       mayWithdraw: config.autoWithdraw && publisher.isPublished,
-      mayWithdrawIsolated: config.withdrawWhenIsolated,
+      mayWithdrawIsolated: config.withdrawWhenIsolated || view.isServingLearner,
     });
     const [before, reason] = [reasonOf(previous), reasonOf(health)];
     if (health.state === previous.state && reason === before) return;
@@ -238,9 +247,9 @@ export class Withdrawal {
     for (const done of waiters) done(error);
   }
 
-  /** Transfers leadership to the eligible voter with the longest log. */
+  /** Transfers leadership to the eligible voter with the highest priority, and then with the longest log. */
   #handOverIfSick({ storage, laggingFor }: Condition): void {
-    const { raft, survey, transfer, requests, logger, nowMs } = this.#options;
+    const { bids, raft, survey, transfer, requests, logger, nowMs } = this.#options;
     const reason = this.#isDrained ? "drained" : (storage ?? (laggingFor >= 1 ? "lagging" : null));
     if (reason === null) return;
     if (this.#isWithin(reason === "slow-disk" ? periods.slowTransfer : periods.transfer, this.#transferMs)) return;
@@ -250,7 +259,9 @@ export class Withdrawal {
     const acceptsSlow = reason === "drained" || reason === "disk-full" || hasWithdrawn(this.#health);
     const isEligible = (peer: PeerStatus): boolean =>
       this.#isWorking(peer) && (acceptsSlow || peer.health === "healthy");
-    const peers = raft.node.progress().toSorted((a, b) => b.match - a.match);
+    const peers = raft.node
+      .progress()
+      .toSorted((a, b) => bids.priorityOf(b.id) - bids.priorityOf(a.id) || b.match - a.match);
     const successor = peers.find(({ id }) => isEligible(survey.statusOf(id)));
     if (successor === undefined) return;
     this.#transferMs = nowMs();

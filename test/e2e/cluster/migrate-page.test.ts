@@ -1,6 +1,6 @@
 /**
- * Follows docs/migrate.md as an operator would. Its commands, exactly as written, switch each of three members to
- * etcd-ts and back to etcd.
+ * Follows docs/migrate.md as an operator would. Its commands, exactly as written, try etcd-ts as a learner, and then
+ * switch each of three members to etcd-ts and back to etcd.
  */
 import assert from "node:assert/strict";
 import { dirname } from "node:path";
@@ -12,6 +12,9 @@ import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
 /** The list from which the page's start command reads the members, as `member add` prints it. */
 const initialCluster = `ETCD_INITIAL_CLUSTER="${hosts.map((host) => `n${host}=http://10.0.0.${host}:2380`).join()}"\n`;
+
+const hashesIn = (table: string): string[] =>
+  [...table.matchAll(/^│ http\S+ +│ +(\d+) │ +(\d+) │/gm)].map(([, hash, at]) => `${hash} at ${at}`);
 
 test("the page's commands switch a cluster to etcd-ts and back, in place and by replacing members", async (t) => {
   const cache = await etcdBinaries();
@@ -29,7 +32,7 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   const [compare = ""] = await section("Switch in place");
   const [convert = ""] = await section("Switch back");
   // convert.test.ts runs the one remaining block.
-  assert.equal((await blocksOf("migrate.md", "sh")).length, 4);
+  assert.equal((await blocksOf("migrate.md", "sh")).length, 8);
   const bootstrap = async (host: Host): Promise<void> => {
     await operator.runCommands(host, "mkdir -p /var/lib/");
     await operator.write(host, "/var/lib/member-add.txt", initialCluster);
@@ -37,11 +40,18 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   };
   await Promise.all(hosts.map(bootstrap));
   await operator.runCommands(1, before, "etcdctl put kept value");
+  const [addTrial = "", startTrial = "", compareTrial = "", removeTrial = ""] = await section("Try it as a learner");
+  const [endpoints = ""] = addTrial.split("\n");
+  await operator.runWithRetry(4, "mkdir -p /var/lib/", addTrial);
+  await operator.serve(4, ourCommand().join(" "), startTrial);
+  const trialHashes = hashesIn(await operator.runCommands(4, endpoints, compareTrial));
+  assert.deepEqual([trialHashes.length, new Set(trialHashes).size], [4, 1]);
+  await operator.runWithRetry(4, endpoints, removeTrial);
+  await operator.serving.get(4)!.exited;
   const waitForEqualHashes = async (host: Host): Promise<void> => {
     const hashes = async (): Promise<string[]> => {
       // A new member may not have learned yet that it was promoted.
-      const table = await operator.runCommands(host, memberVariables(host), compare).catch(() => "");
-      return [...table.matchAll(/^│ http\S+ +│ +(\d+) │ +(\d+) │/gm)].map(([, hash, at]) => `${hash} at ${at}`);
+      return hashesIn(await operator.runCommands(host, memberVariables(host), compare).catch(() => ""));
     };
     await until(async () => (await hashes()).length === 3 && new Set(await hashes()).size === 1, "equal hashes");
   };

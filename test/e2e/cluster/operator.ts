@@ -10,7 +10,8 @@ import { programEnv } from "../pair.js";
 
 const run = promisify(execFile);
 export const hosts = [1, 2, 3] as const;
-export type Host = (typeof hosts)[number];
+/** Host 4 is a spare one. */
+export type Host = (typeof hosts)[number] | 4;
 
 const net = `127.${1 + (process.pid % 250)}.${1 + (Math.floor(process.pid / 250) % 250)}`;
 

@@ -14,7 +14,7 @@ interface TranscriptOptions {
 
 /** Runs the commands of a section in the harness's directory. They must succeed, and print what the page shows. */
 export async function checkTranscripts(
-  harness: ToolHarness,
+  harness: Pick<ToolHarness, "endpoint" | "directory">,
   [page, heading]: readonly [page: string, heading: string],
   { adapt = String, normalize = String }: TranscriptOptions = {},
 ): Promise<void> {

@@ -1,0 +1,22 @@
+/** Tests which members clear the NOSPACE alarm of a removed member. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { silentLogger } from "../../platform/base/index.js";
+import { AlarmType } from "../../proto/index.js";
+import { OrphanedAlarms } from "./orphaned-alarms.js";
+
+test("a serving learner leaves a removed member's alarm to the voters", () => {
+  const proposalsOf = (isServingLearner: boolean): number => {
+    let count = 0;
+    const options = {
+      space: { alarms: [{ memberId: 7n, alarm: AlarmType.NOSPACE }], isNearQuota: false },
+      view: { removed: new Set([7n]), isServingLearner },
+      raft: { leader: 1n },
+      requests: { proposeInternal: () => void count++ },
+      logger: silentLogger,
+    };
+    new OrphanedAlarms(options, 2).check(0);
+    return count;
+  };
+  assert.deepEqual([proposalsOf(false), proposalsOf(true)], [1, 0]);
+});
