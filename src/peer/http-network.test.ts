@@ -1,7 +1,7 @@
 /** Tests of two or three members on real sockets: message delivery, connection failures, and peer RPCs. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer as createHttpServer, request, type IncomingMessage } from "node:http";
+import { ClientRequest, createServer as createHttpServer, request, type IncomingMessage } from "node:http";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { join, relative } from "node:path";
 import { after, describe, test } from "node:test";
@@ -454,6 +454,49 @@ describe("members on real sockets", () => {
     const [got] = b.files.all;
     assert.equal(got!.message.snapshot.index, 9);
     assert.ok(got!.bytes.equals(Buffer.concat(chunks)));
+  });
+
+  test("a snapshot may take longer than other requests, unless it arrives too slowly", async (t) => {
+    const [a, b] = await pair();
+    t.mock.timers.enable({ apis: ["setInterval"] });
+    const timeouts = t.mock.method(ClientRequest.prototype, "setTimeout");
+    const mebibyte = Buffer.alloc(1 << 20);
+    const arrived = new EventLog<number>();
+    b.receiveSnapshot = async (_, file) => {
+      for await (const { length } of file) arrived.add((arrived.all.at(-1) ?? 0) + length);
+    };
+    /** Sends the given numbers of mebibytes, and lets five minutes pass after each. */
+    const send = (periods: readonly number[]): Promise<unknown> => {
+      const snapshot = { index: 9, term: 1, confState: { ...emptyConfState, voters: [1n] }, data: Buffer.from("{}") };
+      const file = (async function* () {
+        for (const count of periods) {
+          const goal = (arrived.all.at(-1) ?? 0) + count * mebibyte.length;
+          for (let i = 0; i < count; i++) yield mebibyte;
+          await arrived.until((all) => all.at(-1) === goal);
+          t.mock.timers.tick(5 * 60_000);
+        }
+      })();
+      const sent = message("snapshot", { from: 1n, to: 2n, term: 1, snapshot });
+      return new Promise((resolve) => a.network.sendSnapshot(sent, file, resolve));
+    };
+    assert.equal(await send([64, 64]), null);
+    const longestMs = Math.max(...timeouts.mock.calls.map(({ arguments: [ms] }) => ms));
+    assert.equal(Math.floor(longestMs / 10), (300_000 + 30_000 / 8) / 10, "the peer has time to check the file");
+    assert.ok((await send([64, 1])) instanceof Error);
+  });
+
+  test("closes the connection of a request whose body does not arrive within five minutes", async (t) => {
+    const { port } = await start(1n);
+    t.mock.timers.enable({ apis: ["setInterval"] });
+    const headers = {
+      "X-Etcd-Cluster-ID": clusterId.toString(16),
+      "X-Server-Version": "3.7.0",
+      Expect: "100-continue",
+    };
+    const unfinished = request({ host, port, method: "POST", path: "/raft", headers });
+    await once(unfinished, "continue");
+    t.mock.timers.tick(5 * 60_000);
+    await assert.rejects(once(unfinished, "response"), { code: "ECONNRESET" });
   });
 
   test("notifies a removed member of its removal, and ignores its messages", async () => {

@@ -60,6 +60,9 @@ import type { StreamRequest } from "./stream-writer.js";
 
 /** Same as etcd's ReadTimeout for the peer port. */
 const requestMsMax = 5 * 60_000;
+/** A snapshot may take longer than `requestMsMax`, as long as this many bytes arrive in each such period. */
+const snapshotBytesMin = 64 << 20;
+const headersMsMax = 60_000;
 const messageBytesMax = 512 << 20;
 /** Maximum number of concurrent database downloads by peers that have lost their own. */
 const storesMax = 4;
@@ -101,6 +104,7 @@ export class PeerServer {
   #member: PeerHandler | null = null;
   #founder: Founder | null = null;
   readonly #waiting = new Set<() => void>();
+  readonly #snapshotBodies = new WeakMap<IncomingMessage, SnapshotBody>();
   #stores = 0;
 
   constructor(options: PeerServerOptions) {
@@ -109,7 +113,10 @@ export class PeerServer {
 
   /** Resolves with the bound port, or 0 for a Unix socket. Rejects with the OS error if the address cannot be bound. */
   async listen(address: PeerAddress, isSecure: boolean): Promise<number> {
-    const server = createServer({ requestTimeout: requestMsMax, noDelay: true }, (request, httpResponse) => {
+    // Node's request timeout cannot be extended for a snapshot.
+    const options = { requestTimeout: 0, headersTimeout: headersMsMax, noDelay: true };
+    const server = createServer(options, (request, httpResponse) => {
+      this.#limitDuration(request);
       // Peers call back here to verify that this member sent a request (see caller-proof.ts). Respond without waiting
       // for `attach`, because a member that is being repaired or is rejoining sends such requests before then.
       if (request.method === "POST" && pathOf(request) === confirmPath) void this.#confirm(request, httpResponse);
@@ -125,7 +132,7 @@ export class PeerServer {
     this.#servers.push(server);
     if (isSecure && "host" in address) {
       const port = this.#options.tls.listen(address, (socket) => server.emit("connection", socket));
-      // Node starts enforcing the request timeout only after this event.
+      // Node starts enforcing the headers timeout only after this event.
       server.emit("listening");
       return port;
     }
@@ -157,6 +164,20 @@ export class PeerServer {
     await Promise.all(closed);
   }
 
+  /** Closes the connection of a request whose body arrives too slowly. */
+  #limitDuration(request: IncomingMessage): void {
+    let checkedBytes = 0;
+    const timer = setInterval(() => {
+      const bytes = this.#snapshotBodies.get(request)?.bytes ?? 0;
+      const isProgressing = bytes - checkedBytes >= snapshotBytesMin;
+      checkedBytes = bytes;
+      if (isProgressing) return;
+      clearInterval(timer);
+      if (!request.complete) request.destroy(new Error("i/o timeout"));
+    }, requestMsMax).unref();
+    request.on("error", () => {}).once("close", () => clearInterval(timer));
+  }
+
   async #confirm(request: IncomingMessage, httpResponse: ServerResponse): Promise<void> {
     const claim = await wholeBody(request, claimBytesMax).catch(() => "");
     httpResponse.writeHead(this.#options.ownRequests.confirm(claim.toString()) ? 204 : 404, extensionHeaders).end();
@@ -173,7 +194,6 @@ export class PeerServer {
   async #handle(request: IncomingMessage, httpResponse: ServerResponse): Promise<void> {
     const member = this.#member!;
     const path = pathOf(request);
-    request.on("error", () => {});
     try {
       const response =
         path === "/raft/probing"
@@ -364,6 +384,7 @@ export class PeerServer {
     const { metrics } = this.#options;
     const startMs = performance.now();
     const body = new SnapshotBody(request);
+    this.#snapshotBodies.set(request, body);
     const head = decoded(await body.head());
     if (head === null) return errorResponse(400, "failed to decode raft message");
     const from = fromLabel(head.from);

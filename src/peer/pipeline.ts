@@ -20,6 +20,8 @@ const waitingMax = 64;
 const responseBytesMax = 1 << 16;
 /** Inactivity timeout of a snapshot request. It is long because the peer may be writing a large file to its disk. */
 const snapshotIdleTimeoutMs = 5 * 60_000;
+/** Additional time per GiB for the response to a snapshot. The peer first syncs the file, and reads all of it again. */
+const snapshotCheckMsPerGiB = 30_000;
 const lengthBytes = 8;
 
 /** Thrown when a peer reports that this member was removed from the cluster. */
@@ -112,6 +114,7 @@ export class Pipeline {
       const next = await Promise.race([once(request, "drain"), earlyResponse]);
       if (next === "answered") break;
     }
+    request.setTimeout(snapshotIdleTimeoutMs + Math.ceil((bytes / 2 ** 30) * snapshotCheckMsPerGiB));
     request.end();
     await this.#check(await response);
     return bytes;
