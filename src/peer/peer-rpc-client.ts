@@ -202,6 +202,9 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
   },
 };
 
+/** Time that a peer gets to hash one GiB of its store, which it may have to read from its disk. */
+const hashMsPerGiB = 30_000;
+
 /** RPCs that get the longer timeout, because the peer must hash its store or wait for Raft. */
 const workTopics: ReadonlySet<PeerTopic> = new Set([
   "hashKv",
@@ -239,7 +242,9 @@ export async function callPeer<T extends PeerTopic>(
 ): Promise<PeerRpcResponse<T>> {
   const codec = codecs[rpc.topic as T] as RpcCodec<T>;
   const baseRequest = codec.request(rpc);
-  const limits = { dialMs: timeoutMs, responseMs: workTopics.has(rpc.topic) ? workTimeoutMs : timeoutMs };
+  const storeBytes = "storeBytes" in rpc ? Number(rpc.storeBytes) : 0;
+  const hashMs = (storeBytes / 2 ** 30) * hashMsPerGiB;
+  const limits = { dialMs: timeoutMs, responseMs: workTopics.has(rpc.topic) ? workTimeoutMs + hashMs : timeoutMs };
   for (const url of peerUrls) {
     const urls = new PeerUrls([url], dialer);
     const request = { ...baseRequest, headers: { ...headers, ...baseRequest.headers } };

@@ -76,7 +76,14 @@ interface Topics {
    * Requests the hash of the peer's store up to `revision`, where 0 means the current revision. Can fail with
    * ErrCompacted, ErrFutureRevision or ErrClusterIdMismatch.
    */
-  hashKv: { readonly request: { readonly revision: number }; readonly response: PeerHash };
+  hashKv: {
+    readonly request: {
+      readonly revision: number;
+      /** Size of the store, which is not sent. It extends the timeout, for a caller that can wait for a large hash. */
+      readonly storeBytes?: number;
+    };
+    readonly response: PeerHash;
+  };
   /**
    * POST /members/promote/ID, sent to the leader. Returns the members after the promotion. `token` is the auth token of
    * the requesting client.

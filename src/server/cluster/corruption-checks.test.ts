@@ -36,6 +36,7 @@ class Harness {
   readonly raised: bigint[] = [];
   readonly lines: string[] = [];
   readonly output: (readonly [level: string, message: string, fields: LogFields | undefined])[] = [];
+  readonly storeSizes: (number | undefined)[] = [];
   readonly requests: string[] = [];
   readonly subject: CorruptionChecks;
 
@@ -59,6 +60,7 @@ class Harness {
       network: new FakePeers(({ peer, request, respond }) => {
         assert.ok(request.topic === "hashKv");
         this.requests.push(`${peer.id}@${request.revision}`);
+        this.storeSizes.push(request.storeBytes);
         const response = others[Number(peer.id) - 2]!(request.revision);
         queueMicrotask(() =>
           respond(response === null ? null : response instanceof EtcdError ? { error: response } : { value: response }),
@@ -70,6 +72,7 @@ class Harness {
         hashAt: () => assert.fail("hashAt only serves requests from peers"),
         keptHashes: () => Promise.resolve(this.kept),
       },
+      progress: { dbSizeInUse: 30e9 },
       periodicMs: options.periodicMs ?? 0,
       compactionsMs: 60_000,
       timeoutMs: 7000,
@@ -84,6 +87,13 @@ class Harness {
 
 const responding = (response: HashResponse) => (): HashResponse => response;
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test("only the periodic check gives peers the time to read a large store, so that no peer delays a start", async () => {
+  const harness = new Harness([responding(peer())]);
+  await harness.subject.initial();
+  await harness.subject.periodic();
+  assert.deepEqual(harness.storeSizes, [0, 30e9]);
+});
 
 test("initial: only a different hash at the same compact revision aborts the start", async () => {
   const passes = async (response: HashResponse): Promise<string[]> => {

@@ -29,6 +29,7 @@ interface CorruptionChecksOptions {
   readonly network: Pick<PeerNetwork, "sendRequest">;
   readonly barriers: Pick<Barriers, "linearizable">;
   readonly hashes: MemberHashes;
+  readonly progress: { readonly dbSizeInUse: number };
   /** Intervals of the periodic check and the compaction check, in milliseconds. 0 disables a check. */
   readonly periodicMs: number;
   readonly compactionsMs: number;
@@ -145,9 +146,9 @@ export class CorruptionChecks {
 
   /** Runs one periodic check of the whole store. Returns the error that prevented it from finishing, or null. */
   async periodic(): Promise<EtcdError | null> {
-    const { barriers, hashes, localId, logger } = this.#options;
+    const { barriers, hashes, localId, logger, progress } = this.#options;
     const before = await hashes.hashNow();
-    const results = await this.#askPeers(before.revision);
+    const results = await this.#askPeers(before.revision, progress.dbSizeInUse);
     // A follower may apply an entry before the leader does. After the barrier, no peer's response can be ahead.
     const error = await new Promise<EtcdError | null>((resolve) => barriers.linearizable(resolve));
     if (error !== null) return error;
@@ -178,12 +179,17 @@ export class CorruptionChecks {
     logger.info("finished compaction hash check", { "number-of-hashes-checked": checked });
   }
 
-  /** Asks all peers concurrently for their hash at `revision`, and logs those that give none. */
-  async #askPeers(revision: number): Promise<PeerResult[]> {
+  /**
+   * Asks all peers concurrently for their hash at `revision`, and logs those that give none. Beyond `timeoutMs`, they
+   * get the time to read `storeBytes`.
+   */
+  async #askPeers(revision: number, storeBytes = 0): Promise<PeerResult[]> {
     const { localId, logger, network, view } = this.#options;
     const ask = (peer: Member): Promise<PeerResult> =>
       new Promise((resolve) =>
-        network.sendRequest(peer, { topic: "hashKv", revision }, (response) => resolve({ peer, ...response })),
+        network.sendRequest(peer, { topic: "hashKv", revision, storeBytes }, (response) =>
+          resolve({ peer, ...response }),
+        ),
       );
     const results = await Promise.all(view.others.filter(({ peerURLs }) => peerURLs.length > 0).map(ask));
     for (const { peer, error } of results.filter(({ value }) => value === undefined)) {

@@ -147,6 +147,7 @@ export class MemberCore implements RaftListener {
         : new CorruptionChecks({
             ...parts,
             hashes,
+            progress: dependencies.apply.progress,
             barriers,
             view,
             localId: identity.memberId,
