@@ -8,6 +8,7 @@ import type { WalAppend } from "../../storage/wal/index.js";
 import { MemberCore } from "../member/member-core.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
 import { anonymousCaller } from "../requests/callers.js";
+import { receiversBytesFor } from "./make-raft-loop.js";
 import type { MemberSnapshots } from "./snapshot-sender.js";
 
 const putField = 4;
@@ -242,6 +243,15 @@ test("drops the entries retained for a snapshot receiver once it has caught up, 
   harness.receive("acknowledgment", { from: 3n, index: harness.log.lastIndex });
   harness.core.tick();
   assert.equal(harness.log.prevIndex, harness.log.lastIndex);
+});
+
+test("retains entries for snapshot receivers up to the quota, as far as memory allows", () => {
+  const gib = 2 ** 30;
+  const retained = (quota: number, available: number): number => receiversBytesFor(quota * gib, available * gib) / gib;
+  assert.deepEqual(
+    [retained(0, 16), retained(1, 16), retained(8, 16), retained(32, 16), retained(-1, 16), retained(32, 1)],
+    [2, 2, 8, 16, 16, 1],
+  );
 });
 
 test("only a sole voter campaigns at startup", () => {

@@ -1,5 +1,6 @@
 /** Sets up Raft for a member, with etcd's settings and the state recovered from disk. */
 import { totalmem } from "node:os";
+import { quotaBytesOf } from "../../apply/index.js";
 import { bufferBytes, memoryBudget } from "../../platform/base/index.js";
 import { none, type RaftLimits } from "../../raft/index.js";
 import { LogTruncation } from "../disk/log-truncation.js";
@@ -28,7 +29,11 @@ const defaultLogBytesMax = bufferBytes(256 << 20);
 const memoryBytes = Math.min(totalmem(), memoryBudget().limitBytes);
 /** Under a low limit, the other budgets leave room for only half as much. */
 const receiversShare = memoryBudget().bufferShare < 1 ? 1 / 8 : 1 / 4;
-const receiversBytesMax = Math.max(defaultLogBytesMax, Math.min(2 ** 31, memoryBytes * receiversShare));
+
+/** Returns the limit on those entries. It grows with the quota, because a larger snapshot takes longer to arrive. */
+export function receiversBytesFor(quotaBackendBytes: number, availableBytes = memoryBytes * receiversShare): number {
+  return Math.max(defaultLogBytesMax, Math.min(availableBytes, Math.max(2 ** 31, quotaBytesOf(quotaBackendBytes))));
+}
 
 /** Creates the loop together with its log truncation and snapshot sender. */
 export function makeRaftLoop(
@@ -40,10 +45,8 @@ export function makeRaftLoop(
   const { snapshotCount, snapshotCatchupEntries: catchupEntries } = config;
   const { log, ready } = state;
   const logBytesMax = Math.min(state.logBytesMax ?? Infinity, defaultLogBytesMax);
-  const truncation = new LogTruncation(
-    { snapshotCount, catchupEntries, logBytesMax, receiversBytesMax: limits?.receiversBytesMax ?? receiversBytesMax },
-    log.mark,
-  );
+  const receiversBytesMax = limits?.receiversBytesMax ?? receiversBytesFor(config.quotaBackendBytes);
+  const truncation = new LogTruncation({ snapshotCount, catchupEntries, logBytesMax, receiversBytesMax }, log.mark);
   // The store may have applied conf changes that follow the WAL's last snapshot record.
   if (ready.confState !== null) truncation.confChanged(ready.consistentIndex, ready.confState);
   truncation.appended(log.batches.reduce((sum, { bytes }) => sum + bytes.length, 0));
