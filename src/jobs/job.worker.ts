@@ -26,6 +26,7 @@ export async function work(job: Job): Promise<number | void> {
           post: (message) => job.port.postMessage(message, message.type === "piece" ? [message.bytes.buffer] : []),
           stallMsMax: 60_000,
           transferMsMax: 3_600_000,
+          transferMsPerGiB: 600_000,
           fileStallMsMax: 600_000,
         }),
       );

@@ -80,6 +80,7 @@ class Harness extends EventEmitter {
     this.job = new SnapshotsJob({
       stallMsMax: 60_000,
       transferMsMax: 60_000,
+      transferMsPerGiB: 0,
       fileStallMsMax: 60_000,
       ...bounds,
       openReader: () => new PinnedReader(join(directory, "db")),
@@ -244,6 +245,16 @@ test("aborts a snapshot that exceeds the time limit", async () => {
   await harness.ended();
   const end = harness.replies.at(-1)!;
   assert.deepEqual([end.code, end.text], [unavailable, "etcdserver: snapshot took too long"]);
+});
+
+test("the time limit grows with the snapshot's size", async (t) => {
+  // The snapshot has a few megabytes, and so gets several more minutes.
+  harness = new Harness({ transferMsPerGiB: 1024 * 60_000 });
+  const now = performance.now.bind(performance);
+  harness.once("sent", () => t.mock.method(performance, "now", () => now() + 120_000));
+  await harness.start();
+  await harness.ended();
+  assert.equal(harness.replies.at(-1)!.code, 0);
 });
 
 test("sends nothing more after the client cancels", async () => {

@@ -3,9 +3,9 @@
  * edge directly.
  *
  * Each snapshot pins a read transaction from start to end, and LMDB cannot reuse pinned pages. A client's snapshot is
- * therefore aborted if the client reads nothing for `stallMsMax`, or has not finished within `transferMsMax`. A file
- * for the main thread has no overall limit and may stall for `fileStallMsMax`, because a backup destination may hang
- * and be retried.
+ * therefore aborted if the client reads nothing for `stallMsMax`, or has not finished within `transferMsMax` plus
+ * `transferMsPerGiB` for its size. A file for the main thread has no overall limit and may stall for `fileStallMsMax`,
+ * because a backup destination may hang and be retried.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { bytesText } from "../platform/base/index.js";
@@ -40,6 +40,7 @@ export interface SnapshotDependencies {
   readonly post: (message: FromSnapshots) => void;
   readonly stallMsMax: number;
   readonly transferMsMax: number;
+  readonly transferMsPerGiB: number;
   readonly fileStallMsMax: number;
 }
 
@@ -73,6 +74,8 @@ class Transfer {
   readonly isStalled: boolean;
   readonly startMs = performance.now();
   readonly replies = new ReplyBatchWriter();
+  /** Size of a client's snapshot, or 0 until it is known. */
+  fileBytes = 0;
   canceled = false;
   /** Flow-control credit: the number of windows or chunks that may be sent before the receiver must consume one. */
   credits: number;
@@ -201,6 +204,7 @@ export class SnapshotsJob {
   async #send(transfer: Transfer, callId: number, read: PinnedRead): Promise<void> {
     const writer = new SnapshotWriter(read, callId, transfer.freshness);
     const layout = await this.#size(transfer, writer.size());
+    transfer.fileBytes = layout.fileBytes;
     const sizeFields = { "total-bytes": layout.fileBytes, size: bytesText(layout.fileBytes) };
     const version = { "storage-version": writer.version };
     this.#log("info", "sending database snapshot to client", { ...sizeFields, ...version });
@@ -266,7 +270,9 @@ export class SnapshotsJob {
   async #pause(transfer: Transfer): Promise<void> {
     await nextTurn();
     if (transfer.canceled) throw new TransferAbortedError(null);
-    if (transfer.callId !== null && performance.now() - transfer.startMs > this.#dependencies.transferMsMax)
+    const { transferMsMax, transferMsPerGiB } = this.#dependencies;
+    const limitMs = transferMsMax + (transfer.fileBytes / 2 ** 30) * transferMsPerGiB;
+    if (transfer.callId !== null && performance.now() - transfer.startMs > limitMs)
       throw new TransferAbortedError("snapshot took too long");
   }
 
