@@ -7,6 +7,8 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { openBackupStore, readHistories, restoreState } from "../../src/backup/index.js";
+import { BackupStateBuilder } from "../../src/server/index.js";
 import { packageRoot, temporaryDir, type TemporaryDir } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
@@ -55,6 +57,26 @@ test("restores the newest state, a revision and a time, and prints what it resto
   const json = await assertRestores(4, location, "--to-revision", "4", "-w", "json");
   assert.match(json.stdout, /^\{"revision":4,"time":"2026-12-26T10:15:36\.\d+Z","keys":1,"history":/);
   await assertRestores(3, location, "--to-time", "2026-12-26 11:15:30+01:00");
+});
+
+test("a restore removes its intermediate copies of the data before it builds the data directory", async () => {
+  const store = openBackupStore(copyOfHistory().location, { environment: {} });
+  const directory = newPath();
+  mkdirSync(directory);
+  const builder = new BackupStateBuilder(directory);
+  const onUnusable = (_: string, error: Error): never => assert.fail(error);
+  await restoreState({
+    store,
+    history: (await readHistories(store))[0]!,
+    target: { revision: 4 },
+    builder,
+    onUnusable,
+  });
+  assert.equal(await builder.finish(), join(directory, "state.db"));
+  assert.deepEqual(
+    readdirSync(directory).filter((name) => name.endsWith("db")),
+    ["state.db"],
+  );
 });
 
 test("requires --history when a location has several histories", async () => {

@@ -5,6 +5,7 @@
  * Thread: the main thread of a command-line tool. Nothing else may use the directory.
  */
 import { createWriteStream, statSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
@@ -83,12 +84,17 @@ export class BackupStateBuilder implements StateBuilder {
     else await this.#replay.close();
   }
 
-  /** Closes the database, and returns the path of a bbolt file that holds the resulting state. */
+  /**
+   * Closes the database, and returns the path of a bbolt file that holds the resulting state. Removes the other copies
+   * of the data, so that at most two exist at a time.
+   */
   async finish(): Promise<string> {
     if (this.#replay === null) return this.#snapshotPath;
     await this.#replay.close();
     const path = join(this.#directory, "state.db");
+    await rm(this.#snapshotPath);
     await writeBoltFile(this.#dbPath, path, () => {});
+    await rm(this.#dbPath);
     return path;
   }
 

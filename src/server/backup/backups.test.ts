@@ -43,7 +43,7 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
       clusterId: 2n,
       jobs,
       snapshots: { openFile: () => Promise.reject(new Error("unexpected snapshot request")) },
-      progress: emptyProgress(),
+      progress: { ...emptyProgress(), dbSizeInUse: 30 * 2 ** 30 },
       history: { segments: [] },
       registry,
       logger,
@@ -89,6 +89,16 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
     "the backup is up to date again",
     "the backup is late",
   ]);
+  // The interval of an hour, half an hour, and another hour for storing 30 GiB.
+  for (const [minutes, expected] of [
+    [149, "0"],
+    [151, "1"],
+  ] as const) {
+    const snapshotMs = Date.now() - minutes * 60_000;
+    await reportState({ restorableMs: Date.now(), snapshotMs, failure: null, conflict: null });
+    advanceSeconds(1);
+    assert.equal(late(), expected);
+  }
   raft.isLeader = false;
   advanceSeconds(1);
   assert.equal(late(), "0");

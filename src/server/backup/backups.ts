@@ -34,6 +34,8 @@ const tickMs = 1000;
 const lateMs = 60_000;
 /** The backup is reported as late if its next snapshot is overdue by this much, relative to --backup-interval. */
 const snapshotLateMs = 30 * 60_000;
+/** Additional time per GiB of database in use. A snapshot counts only once it is stored, which is throttled. */
+const snapshotMsPerGiB = 2 * 60_000;
 /**
  * Maximum bytes of entries to buffer from the WAL at startup, so that the backup can resume where it stopped before the
  * restart.
@@ -251,11 +253,12 @@ export class Backups {
 
   /** Updates the metrics, and logs when the backup becomes late or catches up. */
   #report(isLeader: boolean): void {
-    const { config, logger } = this.#options;
+    const { config, logger, progress } = this.#options;
     const { restorableMs, snapshotMs, conflict } = isLeader ? this.#state : idle;
     const nowMs = Date.now();
     const isBehind = nowMs - Math.max(restorableMs ?? 0, this.#jobStartedMs) > lateMs;
-    const isOld = snapshotMs !== null && nowMs - snapshotMs > config.backupInterval + snapshotLateMs;
+    const graceMs = snapshotLateMs + (progress.dbSizeInUse / 2 ** 30) * snapshotMsPerGiB;
+    const isOld = snapshotMs !== null && nowMs - snapshotMs > config.backupInterval + graceMs;
     const isLate = isLeader && (isBehind || isOld);
     if (isLate !== this.#isLate) {
       const logFields = {
