@@ -8,7 +8,7 @@
  */
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
-import { copyFileSync, statSync } from "node:fs";
+import { copyFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import http2 from "node:http2";
 import { join } from "node:path";
@@ -37,11 +37,13 @@ const stallBytesMax = 384 * mib;
 const overlapBytesMax = 96 * mib;
 /** Maximum number of bytes written between two kills. */
 const roundBytesMax = 3072 * mib;
-/** The data, its history and what a reader pins add up to half of this, including the padding of pages. */
-const fileBytesMax = 2560 * mib;
+/** The data, its history and what one reader can pin add up to less than 1 GiB, including the padding of pages. */
+const fileBytesMax = 1280 * mib;
 
-/** Number of bytes written by which the longest stalls and compactions have coincided, so the file has its full size. */
+/** Number of bytes written by which long stalls and long compactions have coincided several times. */
 const settlingBytes = 20_480 * mib;
+/** Later coincidences can still be worse, so the file may grow by this factor. */
+const lateGrowthMax = 1.2;
 
 /** The values of keys. A deleted key has the value undefined. */
 type Values = Map<string, Buffer | undefined>;
@@ -219,7 +221,11 @@ class Soak {
 }
 
 const startSoak = async (dir: string, prng: Prng): Promise<Soak> => {
-  const flags = [`--quota-backend-bytes=${fileBytesMax}`, "--snapshot-count=2000", "--snapshot-catchup-entries=100"];
+  const flags = [
+    `--quota-backend-bytes=${2 * fileBytesMax}`,
+    "--snapshot-count=2000",
+    "--snapshot-catchup-entries=100",
+  ];
   const options = await optionsWithFixedIds(ourCommand(), join(dir, "member"), [...flags, ...longTimeoutFlags]);
   return new Soak(await Member.start(options), prng);
 };
@@ -264,7 +270,7 @@ test("the free list stays intact and the file stops growing under churn, slow re
     const writtenMib = Math.round(soak.writtenBytes / mib);
     console.log(JSON.stringify({ seed, seconds, writtenMib, ...soak.counts, pages, used, free, leaked }));
     assert.equal(leaked, 0, "pages that are neither in use nor free");
-    assert.ok(statSync(soak.dbPath).size <= fileBytesMax, `the file has ${statSync(soak.dbPath).size} bytes`);
+    assert.ok(pages * pageBytes <= fileBytesMax, `the file has ${pages} pages`);
     fileSizes.push(pages * pageBytes);
   };
   while (performance.now() - startMs < durationMs) {
@@ -278,5 +284,8 @@ test("the free list stays intact and the file stops growing under churn, slow re
   if (soak.writtenBytes < 2 * settlingBytes)
     return t.diagnostic("too few writes to tell whether the file stops growing");
   const [halfway, last] = [fileSizes[fileSizes.length >> 1]!, fileSizes.at(-1)!];
-  assert.ok(last <= 1.1 * halfway, `the file grew from ${halfway} to ${last} bytes in the second half of the run`);
+  assert.ok(
+    last <= lateGrowthMax * halfway,
+    `the file grew from ${halfway} to ${last} bytes in the second half of the run`,
+  );
 });
