@@ -57,6 +57,16 @@ const cases: readonly (readonly [name: string, sent: Message, fields: RaftMessag
   ],
   ["MsgVote", message("voteRequest", { lastIndex: 7, lastTerm: 1 }), { type: 5, term: 2, index: 7, logTerm: 1 }],
   ["MsgVote", message("voteRequest", { isTransfer: true }), { type: 5, term: 2, context: transfer }],
+  [
+    "MsgVote",
+    message("voteRequest", { committed: { index: 6, term: 1 } }),
+    { type: 5, term: 2, commit: 6, rejectHint: 1 },
+  ],
+  [
+    "MsgVoteResp",
+    message("voteResponse", { isGranted: false, committed: { index: 6, term: 1 } }),
+    { type: 6, term: 2, reject: true, commit: 6, rejectHint: 1 },
+  ],
   ["MsgVoteResp", message("voteResponse"), { type: 6, term: 2 }],
   ["MsgVoteResp", message("voteResponse", { isGranted: false }), { type: 6, term: 2, reject: true }],
   [

@@ -3,7 +3,7 @@
  * etcd ignores in a message of that type; docs/internals/protocol.md lists them.
  */
 import { EntryBatch, EntryType } from "../platform/base/index.js";
-import { noEntries, type Message, type Snapshot } from "../raft/index.js";
+import { noEntries, type Committed, type Message, type Snapshot } from "../raft/index.js";
 
 /** The values of raftpb.MessageType that travel between members. */
 export const MessageType = {
@@ -95,9 +95,11 @@ export function toWire(m: Message): WireMessage {
       return positioned(wire, MessageType.HeartbeatResp, m.receivedIndex, m.receivedTerm);
     case "voteRequest":
       wire.context = m.isTransfer ? transferContext : null;
+      setCommitted(wire, m.committed);
       return positioned(wire, m.isPreVote ? MessageType.PreVote : MessageType.Vote, m.lastIndex, m.lastTerm);
     case "voteResponse":
       wire.reject = !m.isGranted;
+      setCommitted(wire, m.committed);
       return positioned(wire, m.isPreVote ? MessageType.PreVoteResp : MessageType.VoteResp);
     case "timeoutNow":
       return positioned(wire, MessageType.TimeoutNow);
@@ -122,6 +124,15 @@ function positioned(wire: WireMessage, type: number, index = 0, logTerm = 0): Wi
   wire.logTerm = logTerm;
   return wire;
 }
+
+/** etcd neither sets nor reads these two fields in the messages of an election. */
+function setCommitted(wire: WireMessage, committed: Committed | undefined): void {
+  wire.commit = committed?.index ?? 0;
+  wire.rejectHint = committed?.term ?? 0;
+}
+
+const committedIn = ({ commit, rejectHint }: WireMessage): { committed?: Committed } =>
+  commit === 0 ? {} : { committed: { index: commit, term: rejectHint } };
 
 /** A read's context travels as the data of one entry. */
 const entriesOf = (data: Uint8Array): EntryBatch[] => [
@@ -153,11 +164,14 @@ export function fromWire(wire: WireMessage): Message | null {
     case MessageType.PreVote: {
       const isPreVote = type === MessageType.PreVote;
       const isTransfer = context !== null && Buffer.compare(context, transferContext) === 0;
-      return { kind: "voteRequest", from, to, term, isPreVote, isTransfer, lastIndex: index, lastTerm: logTerm };
+      const position = { lastIndex: index, lastTerm: logTerm, ...committedIn(wire) };
+      return { kind: "voteRequest", from, to, term, isPreVote, isTransfer, ...position };
     }
     case MessageType.VoteResp:
-    case MessageType.PreVoteResp:
-      return { kind: "voteResponse", from, to, term, isPreVote: type === MessageType.PreVoteResp, isGranted: !reject };
+    case MessageType.PreVoteResp: {
+      const isPreVote = type === MessageType.PreVoteResp;
+      return { kind: "voteResponse", from, to, term, isPreVote, isGranted: !reject, ...committedIn(wire) };
+    }
     case MessageType.TimeoutNow:
       return { kind: "timeoutNow", from, to, term };
     case MessageType.TransferLeader:

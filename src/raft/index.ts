@@ -13,6 +13,7 @@ export {
   none,
   type Acknowledgment,
   type Append,
+  type Committed,
   type Heartbeat,
   type HeartbeatResponse,
   type Message,

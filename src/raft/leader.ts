@@ -122,8 +122,8 @@ export class Leader {
 
   /** Appends all of the entries, or none. */
   propose(batches: readonly EntryBatch[]): Outcome {
-    if (!this.#isVoter) return "noLeader";
     if (this.#transfer !== null) return "transferring";
+    if (!this.#isVoter) return "noLeader";
     const { log, term } = this.#member;
     const changes = countChanges(batches);
     if (changes > (log.hasPendingChange ? 0 : 1)) return "changePending";

@@ -77,6 +77,12 @@ export interface HeartbeatResponse extends InTerm {
   readonly hasGap: boolean;
 }
 
+/** The last entry that the sender knows to be committed. */
+export interface Committed {
+  readonly index: number;
+  readonly term: number;
+}
+
 /** In a pre-vote, `term` is the term in which the sender would campaign. */
 export interface VoteRequest extends InTerm {
   readonly kind: "voteRequest";
@@ -85,6 +91,8 @@ export interface VoteRequest extends InTerm {
   readonly isTransfer: boolean;
   readonly lastIndex: number;
   readonly lastTerm: number;
+  /** Sent in a joint configuration, to a voter that may not know of it yet. */
+  readonly committed?: Committed;
 }
 
 /** A granted pre-vote has the term of the request. Every other response has the sender's own. */
@@ -92,6 +100,8 @@ export interface VoteResponse extends InTerm {
   readonly kind: "voteResponse";
   readonly isPreVote: boolean;
   readonly isGranted: boolean;
+  /** Sent with a learner's refusal, to a candidate that may not know of the learner's demotion yet. */
+  readonly committed?: Committed;
 }
 
 /** Tells the receiver to campaign at once, without a pre-vote. */

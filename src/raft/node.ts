@@ -18,6 +18,7 @@ import {
   none,
   type Append,
   type Heartbeat,
+  type Committed,
   type Message,
   type Proposal,
   type ReadRequest,
@@ -247,6 +248,7 @@ export class RaftNode {
     if (message.kind === "proposal") return this.#propose(message.from, message.entries);
     if (message.kind === "readRequest") return this.#read(message.from, message.context, message.readerTerm);
     if (isResponse(message) && !this.#member.configuration.has(message.from)) return "ok";
+    if ("committed" in message) this.#learnOfCommit(message.committed);
     // A member that is still in term 0 refuses pre-votes in that term. No other valid message has it.
     if (message.term < this.term && message.term !== 0) return this.#onEarlierTerm(message);
     if (message.term > this.term) {
@@ -364,7 +366,21 @@ export class RaftNode {
     const { from: to, isPreVote } = request;
     const term = isGranted ? request.term : this.term;
     this.#member.info(isGranted ? "granted a vote request" : "refused a vote request", voteFields(request));
-    this.#member.send({ kind: "voteResponse", from: this.id, to, term, isPreVote, isGranted });
+    const { configuration, log } = this.#member;
+    const hint = !isGranted && configuration.state.learners.includes(this.id) && { committed: log.committed };
+    this.#member.send({ kind: "voteResponse", from: this.id, to, term, isPreVote, isGranted, ...hint });
+  }
+
+  /**
+   * Commits a pending configuration change that a peer knows to be committed. Otherwise the member with the longest
+   * Raft log could wait forever for a vote that only its outdated configuration needs, or never campaign.
+   */
+  #learnOfCommit({ index, term }: Committed): void {
+    const { log } = this.#member;
+    if (this.#role.kind === "leader" || !log.hasPendingChange) return;
+    if (index <= log.commitIndex || index > log.lastIndex || log.entries.termAt(index) !== term) return;
+    log.commit(index);
+    if (this.#role.kind === "candidate" && log.hasCommittedChange) this.#follow(none);
   }
 
   #countVote(response: VoteResponse): void {

@@ -8,7 +8,7 @@
 import { EntryType, fail, type EntryBatch } from "../platform/base/index.js";
 import { EntryDeque } from "./entry-deque.js";
 import type { RecoveredState } from "./host.js";
-import { noEntries } from "./message.js";
+import { type Committed, noEntries } from "./message.js";
 
 /** Thrown if the state that a member has recovered from disk is inconsistent. */
 export class RaftStateError extends Error {
@@ -71,6 +71,10 @@ export class RaftLog {
   /** The index of the first pending configuration change if it is not committed, and otherwise Infinity. */
   get uncommittedChange(): number {
     return this.hasPendingChange && !this.hasCommittedChange ? this.#changes[0]! : Infinity;
+  }
+
+  get committed(): Committed {
+    return { index: this.#commitIndex, term: this.entries.termAt(this.#commitIndex) };
   }
 
   /** False from when a snapshot replaces the Raft log until its write completes. */

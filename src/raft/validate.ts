@@ -18,6 +18,7 @@ export function isValidMessage(m: Message, id: bigint): boolean {
   if (m.kind === "proposal") return m.entries.length > 0 && m.entries.every(isProposable);
   if (m.kind === "readRequest") return isPosition(m.readerTerm);
   if (m.from === id || !isPosition(m.term)) return false;
+  if ("committed" in m && !isPosition(m.committed.index)) return false;
   // A member that has never voted rejects a pre-vote with its term, 0.
   if (m.term === 0) return m.kind === "voteResponse" && m.isPreVote && !m.isGranted;
   switch (m.kind) {

@@ -11,9 +11,9 @@ import { noBytes, textOf } from "./messages.js";
 
 /**
  * "add" adds or promotes a voter. "replace" and "joint" enter a joint configuration with these new voters, with and
- * without `autoLeave`. "leave" ends it.
+ * without `autoLeave`. "leave" ends it. "swap" is like "joint", but then keeps the other voters as learners.
  */
-export type Verb = "add" | "learner" | "remove" | "replace" | "joint" | "leave";
+export type Verb = "add" | "learner" | "remove" | "replace" | "joint" | "swap" | "leave";
 
 export function change(verb: Verb, ...ids: bigint[]): EntryBatch {
   const removal = verb === "remove" ? { type: ConfChangeType.RemoveNode, nodeId: ids[0] } : {};
@@ -29,7 +29,10 @@ export function applyChange(before: ConfState, entry: EntryBatch): ConfState {
   const including = (members: readonly bigint[]): bigint[] =>
     [...without(members), ...ids].sort((a, b) => Number(a - b));
   const { voters, learners, votersOutgoing } = before;
-  if (votersOutgoing.length > 0) return verb === "leave" ? { ...before, votersOutgoing: [], autoLeave: false } : before;
+  if (votersOutgoing.length > 0) {
+    const left = { learners: [...learners, ...before.learnersNext], votersOutgoing: [], learnersNext: [] };
+    return verb === "leave" ? { ...before, ...left, autoLeave: false } : before;
+  }
   switch (verb) {
     case "add":
       return { ...before, voters: including(voters), learners: without(learners) };
@@ -41,11 +44,13 @@ export function applyChange(before: ConfState, entry: EntryBatch): ConfState {
         : { ...before, voters: without(voters), learners: without(learners) };
     case "replace":
     case "joint":
+    case "swap":
       return {
         ...before,
         voters: ids,
         votersOutgoing: voters,
         learners: without(learners),
+        learnersNext: verb === "swap" ? without(voters) : [],
         autoLeave: verb === "replace",
       };
     default:

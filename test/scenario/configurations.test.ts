@@ -1,10 +1,10 @@
 /** Tests the section "Configurations" of docs/internals/raft.md. § refers to Ongaro's thesis. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType } from "../../src/platform/base/index.js";
+import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { none } from "../../src/raft/index.js";
 import { change } from "./changes.js";
-import { joint, led, started, T } from "./cluster.js";
+import { joint, led, started, T, type Scene } from "./cluster.js";
 import type { Member } from "./member.js";
 import { appendsTo, only, pick, split } from "./messages.js";
 
@@ -398,4 +398,53 @@ test("the limit on unapplied bytes holds up neither a change nor the end of a jo
   other.one.applyNext();
   other.one.flush();
   assert.equal(other.one.node.log.lastIndex, lastIndex + 1);
+});
+
+/**
+ * Member 1 commits `entry` without member 2, tells only member 3, and fails. Only `longest` has the next entry. Returns
+ * the member that the others elect.
+ */
+function electedAfterPartialCommit(
+  { cluster, one, three }: Scene,
+  entry: EntryBatch,
+  longest: bigint,
+): bigint | undefined {
+  cluster.loses = ({ to }) => to === 1n || to === 2n;
+  one.node.propose(entry);
+  const index = one.node.log.lastIndex;
+  cluster.settle();
+  cluster.loses = ({ to }) => to !== longest;
+  cluster.replicate("a");
+  one.isApplyStalled = true;
+  for (const id of [3n, 4n]) one.receive(id, "acknowledgment", { index });
+  assert.equal(one.node.commitIndex, index);
+  three.receive(1n, "heartbeat", { commit: index });
+  one.crash();
+  cluster.heal();
+  cluster.tick(10 * T);
+  return cluster.leader?.node.id;
+}
+
+test("a learner with the longest Raft log learns of its promotion from a vote request", () => {
+  assert.equal(electedAfterPartialCommit(led({ learners: [4n] }), change("swap", 1n, 2n, 4n), 4n), 4n);
+});
+
+test("a candidate learns from a demoted voter's refusal that it no longer needs that vote", () => {
+  const scene = led({ learners: [4n] });
+  scene.cluster.reconfigure("swap", 1n, 2n, 4n);
+  scene.cluster.tick();
+  assert.equal(electedAfterPartialCommit(scene, change("leave"), 3n), 4n);
+});
+
+test("a vote request commits nothing that differs from the receiver's Raft log", () => {
+  const { cluster, one, two } = led();
+  cluster.loses = ({ to }) => to === 1n;
+  one.node.propose(change("add", 4n));
+  cluster.settle();
+  for (const committed of [
+    { index: 2, term: 2 },
+    { index: 3, term: 1 },
+  ])
+    two.receive(3n, "voteRequest", { term: 3, isPreVote: true, committed });
+  assert.equal(two.node.commitIndex, 1);
 });

@@ -22,7 +22,7 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
   "ignored pre-vote handled after the leader's exit": at("raft/node", "this.#considerVote(ignored);"),
   "pre-candidate yields to a lower ID": at("raft/node", "this.#follow(none);\n    }\n    #sendVote"),
   "campaign blocked by a configuration change": {
-    ...at("raft/node", "log.hasCommittedChange"),
+    ...at("raft/node", "log.hasCommittedChange ||"),
     minus: "!log.isSnapshotDurable)\n            return;",
   },
   "election lost": at("raft/node", "this.#follow(none);\n        }\n        else if (isPreVote)"),
