@@ -66,8 +66,10 @@ test("a forced truncation removes entries as soon as the store has flushed them"
   const log = truncation();
   log.forceTruncationTo(12);
   assert.equal(log.next(11, node(), withPeers), null);
-  assert.equal(log.next(13, node(), withPeers)?.compactIndex, 13);
+  assert.equal(log.next(13, node(), withPeers)?.compactIndex, 12);
   assert.equal(log.next(40, node(14), withPeers), null);
+  log.forceTruncationTo(13);
+  assert.deepEqual(log.next(13, node(), withPeers), { mark: null, compactIndex: 13 }, "the last mark covers it");
 });
 
 test("the mark carries the configuration in effect at its index, not a later one", () => {

@@ -75,10 +75,11 @@ export class LogTruncation {
   /**
    * Forces truncation up to `index`, because members may now join that must not be sent those entries. An older member
    * would exit on seeing a newer cluster version, and an etcd member would apply writes that tenant settings had
-   * rejected. Once the store has flushed the entries, a member that lacks them gets a snapshot instead.
+   * rejected, or fail on a joint configuration. Once the store has flushed the entries, a member that lacks them gets a
+   * snapshot instead.
    */
   forceTruncationTo(index: number): void {
-    this.#forcedIndex = index;
+    this.#forcedIndex = Math.max(this.#forcedIndex, index);
   }
 
   /** Records that entries of this many bytes have been appended. */
@@ -129,16 +130,19 @@ export class LogTruncation {
     const entries = flushedIndex - this.#markIndex;
     const overBytes = this.#bytes > logBytesMax;
     const isForced = this.#forcedIndex > 0 && flushedIndex >= this.#forcedIndex;
+    // A follower that has the forced entries must not need a snapshot, so later entries stay.
+    const forcedIndex = isForced ? this.#forcedIndex : 0;
+    if (isForced) this.#forcedIndex = 0;
+    if (entries <= 0 && forcedIndex > log.prevIndex) return { mark: null, compactIndex: forcedIndex };
     if (entries <= 0 || (entries < snapshotCount && !overBytes && !isForced && !needsSegment))
       return this.#nextInMemory(flushedIndex, log, followers);
     while (this.#confStates.length > 1 && this.#confStates[1]!.index <= flushedIndex) this.#confStates.shift();
     this.#markIndex = flushedIndex;
     this.#bytes = this.#bytesInMemory = 0;
-    if (isForced) this.#forcedIndex = 0;
     const mark = { index: flushedIndex, term: log.termAt(flushedIndex), confState: this.#confStates[0]!.confState };
-    if (followers.areNone || isForced) return { mark, compactIndex: flushedIndex };
+    if (followers.areNone) return { mark, compactIndex: flushedIndex };
     const keptBytes = overBytes ? this.#keptBytesMin : logBytesMax;
-    return { mark, compactIndex: this.#unneededIndex(log, followers, keptBytes) };
+    return { mark, compactIndex: Math.max(forcedIndex, this.#unneededIndex(log, followers, keptBytes)) };
   }
 
   /** Returns an in-memory compaction to perform between marks, because the next mark may be far away. */
