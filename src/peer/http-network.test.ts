@@ -603,6 +603,18 @@ describe("members on real sockets", () => {
     }
   });
 
+  test("disconnects a peer without support when a replacement starts", async () => {
+    const [a, b] = await pair();
+    await a.network.close();
+    const headers = { ...etcdHeaders, "X-Raft-To": "2" };
+    const streamRequest = request({ host, port: b.port, path: "/raft/stream/message/1", headers, agent: false });
+    streamRequest.end();
+    const [response] = (await once(streamRequest, "response")) as [IncomingMessage];
+    assert.equal(b.network.supportsReplacement(a.memberId), false);
+    b.network.requireReplacement(true);
+    await assert.rejects(response.toArray(), /aborted/);
+  });
+
   test("rejects invalid requests with etcd's status codes and messages", async () => {
     const [, b] = await pair();
     const get = async (path: string, headers: Record<string, string>, method = "GET"): Promise<[number, string]> => {
@@ -628,6 +640,11 @@ describe("members on real sockets", () => {
     assert.deepEqual(await get("/raft/stream/message/9", etcdHeaders), [412, "incompatible version\n"]);
     const ours = { ...etcdHeaders, "X-Min-Cluster-Version": "99.0.0", "X-Etcd-Ts": "tenants" };
     assert.deepEqual(await get("/raft/stream/message/9", ours), [404, "error sender not found\n"]);
+    // So do earlier releases, until a member is being replaced.
+    b.network.requireReplacement(true);
+    assert.deepEqual(await get("/raft/stream/message/9", ours), [412, "incompatible version\n"]);
+    const current = { ...ours, "X-Min-Cluster-Version": "99.1.0", "X-Etcd-Ts-Replace": "1" };
+    assert.deepEqual(await get("/raft/stream/message/9", current), [404, "error sender not found\n"]);
     const [status, text] = await get("/raft/probing", {});
     assert.equal(status, 200);
     assert.equal((JSON.parse(text) as { OK: boolean }).OK, true);

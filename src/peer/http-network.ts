@@ -77,6 +77,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   #followsWal = false;
   #isClosed = false;
   requiresTenants = false;
+  requiresReplacement = false;
 
   constructor(options: HttpNetworkOptions) {
     const { logger, registry, idleTimeoutMs, tls = null, localAddress } = options;
@@ -111,8 +112,15 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   attach(member: PeerHandler): void {
     const { memberId, clusterId, guard } = member;
     this.#member = member;
-    const { requiresTenants } = this;
-    this.#local = { memberId, clusterId, peerUrls: this.#options.peerUrls, requiresTenants, guard };
+    const { requiresTenants, requiresReplacement } = this;
+    this.#local = {
+      memberId,
+      clusterId,
+      peerUrls: this.#options.peerUrls,
+      requiresTenants,
+      requiresReplacement,
+      guard,
+    };
     this.#server.attach(member);
   }
 
@@ -197,6 +205,17 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   requireTenants(isRequired: boolean): void {
     this.requiresTenants = isRequired;
     if (this.#local !== null) this.#local.requiresTenants = isRequired;
+  }
+
+  requireReplacement(isRequired: boolean): void {
+    this.requiresReplacement = isRequired;
+    if (this.#local !== null) this.#local.requiresReplacement = isRequired;
+    if (isRequired)
+      for (const peer of this.#peers.values()) if (peer.supportsReplacement === false) peer.closeStreams();
+  }
+
+  supportsReplacement(id: bigint): boolean | null {
+    return this.#peers.get(id)?.supportsReplacement ?? null;
   }
 
   acceptsLmdb(id: bigint): boolean {

@@ -60,6 +60,10 @@ export interface PeerNetwork {
    * limits).
    */
   requireTenants(isRequired: boolean): void;
+  /** Sets whether to reject and disconnect peers that cannot apply the entries that replace a member. */
+  requireReplacement(isRequired: boolean): void;
+  /** Returns whether peer `id` could apply those entries when it last connected, or null if it has not connected. */
+  supportsReplacement(id: bigint): boolean | null;
   /** Returns whether peer `id` is connected and accepts an LMDB file as a snapshot. etcd members do not. */
   acceptsLmdb(id: bigint): boolean;
   /**

@@ -55,6 +55,12 @@ export class NoNetwork implements PeerNetwork {
 
   requireTenants(): void {}
 
+  requireReplacement(): void {}
+
+  supportsReplacement(): null {
+    return null;
+  }
+
   acceptsLmdb(): boolean {
     return false;
   }

@@ -24,19 +24,24 @@ export const minClusterVersion = "3.0.0";
  * etcd members, which cannot enforce them, reject a peer that requires such a new cluster version.
  */
 export const minClusterVersionOfTenants = "99.0.0";
+/** Likewise while a member is being replaced. Earlier releases accept only the value above, so they too reject this. */
+export const minClusterVersionOfReplacement = "99.1.0";
 
 /**
  * Headers that etcd-ts adds to its requests and responses to advertise its extensions: tenant settings, LMDB
- * snapshots and relaying. Each has its own header, because earlier etcd-ts versions compare the first header's value exactly.
+ * snapshots, relaying and replacement. Each has its own header, because earlier etcd-ts versions compare the first
+ * header's value exactly.
  */
 export const extensionHeaders = {
   "X-Etcd-Ts": "tenants",
   "X-Etcd-Ts-Snapshot": "lmdb",
   "X-Etcd-Ts-Relay": "1",
+  "X-Etcd-Ts-Replace": "1",
 } as const;
 export const advertisesTenants = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts"] === "tenants";
 export const advertisesLmdb = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-snapshot"] === "lmdb";
 export const advertisesRelay = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-relay"] === "1";
+export const advertisesReplacement = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-replace"] === "1";
 /** The header that asks a peer to pass a lease request on to the member with this ID. */
 export const relayToHeader = "x-etcd-ts-relay-to";
 
@@ -50,6 +55,8 @@ export interface LocalMember {
    * Whether peers must support tenant settings (etcd-ts's quotas and rate limits). See `PeerNetwork.requireTenants`.
    */
   requiresTenants: boolean;
+  /** See `PeerNetwork.requireReplacement`. */
+  requiresReplacement?: boolean;
   readonly guard?: PeerGuard | undefined;
 }
 
@@ -64,11 +71,12 @@ export function historyHeaders({ guard }: Pick<LocalMember, "guard">): Record<st
 
 /** Returns the headers that identify the local member in each request. */
 export function identityHeaders(local: LocalMember): OutgoingHttpHeaders {
-  const { memberId, clusterId, peerUrls, requiresTenants } = local;
+  const { memberId, clusterId, peerUrls, requiresTenants, requiresReplacement = false } = local;
+  const otherwise = requiresTenants ? minClusterVersionOfTenants : minClusterVersion;
   return {
     "X-Server-From": memberIdText(memberId),
     "X-Server-Version": serverVersionText,
-    "X-Min-Cluster-Version": requiresTenants ? minClusterVersionOfTenants : minClusterVersion,
+    "X-Min-Cluster-Version": requiresReplacement ? minClusterVersionOfReplacement : otherwise,
     "X-Etcd-Cluster-ID": memberIdText(clusterId),
     "X-PeerURLs": peerUrls.join(","),
     ...extensionHeaders,

@@ -29,9 +29,11 @@ import {
   reportHeader,
   idOf,
   minClusterVersion,
+  minClusterVersionOfReplacement,
   minClusterVersionOfTenants,
   extensionHeaders,
   pathOf,
+  advertisesReplacement,
   advertisesTenants,
   wholeBody,
 } from "./peer-client.js";
@@ -75,6 +77,8 @@ export interface PeerStreams {
    * Whether peers must support tenant settings (etcd-ts's quotas and rate limits). See `PeerNetwork.requireTenants`.
    */
   readonly requiresTenants: boolean;
+  /** See `PeerNetwork.requireReplacement`. */
+  readonly requiresReplacement: boolean;
   /** Called when a peer opens a stream to receive this member's messages. */
   attachStream(from: bigint, kind: StreamKind, request: StreamRequest): void;
   /** Called with a Raft message for this member that has arrived in a POST request. */
@@ -252,14 +256,21 @@ export class PeerServer {
       "remote-peer-server-version": headers["x-server-version"],
       "remote-peer-server-minimum-cluster-version": headers["x-min-cluster-version"],
     };
-    const { requiresTenants } = this.#options.streams;
+    const { requiresTenants, requiresReplacement } = this.#options.streams;
     if (requiresTenants && !advertisesTenants(headers)) {
       this.#options.logger.warn("rejected a peer that does not support this cluster's tenant settings", fields);
       return incompatibleVersion;
     }
+    if (requiresReplacement && !advertisesReplacement(headers)) {
+      this.#options.logger.warn("rejected a peer that does not support the replacement of a member", fields);
+      return incompatibleVersion;
+    }
     const isTooOld = compareMajorMinor(server, parseVersion(minClusterVersion)!) < 0;
     const isTooNew = compareMajorMinor(minCluster, parseVersion(serverVersionText)!) > 0;
-    if (isTooOld || (isTooNew && headers["x-min-cluster-version"] !== minClusterVersionOfTenants)) {
+    const isExtension = [minClusterVersionOfTenants, minClusterVersionOfReplacement].includes(
+      String(headers["x-min-cluster-version"]),
+    );
+    if (isTooOld || (isTooNew && !isExtension)) {
       this.#options.logger.warn("failed version compatibility check", fields);
       return incompatibleVersion;
     }
@@ -315,6 +326,7 @@ export class PeerServer {
       isChunked,
       acceptsLmdb: advertisesLmdb(headers),
       relays: advertisesRelay(headers),
+      supportsReplacement: advertisesReplacement(headers),
       accept: (listener) => {
         const stream = sockets.open(listener);
         stream.write(head, head.length);

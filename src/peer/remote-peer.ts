@@ -80,6 +80,8 @@ export class RemotePeer {
   #resentMs = -Infinity;
   #advertisesLmdb = false;
   #advertisesRelay = false;
+  /** See `PeerNetwork.supportsReplacement`. */
+  supportsReplacement: boolean | null = null;
   /**
    * Whether the peer runs etcd-ts, and a stream from it has opened since the last call of `PeerHandler.peerExited`. An
    * etcd member is never reported, because a report can be false. An etcd leader that has only lost its peers confirms
@@ -153,8 +155,15 @@ export class RemotePeer {
   attach(kind: StreamKind, request: StreamRequest): void {
     this.#advertisesLmdb = request.acceptsLmdb;
     this.#advertisesRelay = request.relays;
+    this.supportsReplacement = request.supportsReplacement;
     this.#mustResend ||= kind === StreamKind.Message && this.#path === null;
     (kind === StreamKind.MsgApp ? this.#appends : this.#others).attach(request);
+  }
+
+  /** Closes the streams on which this member sends. The peer must open new ones. */
+  closeStreams(): void {
+    this.#appends.stop();
+    this.#others.stop();
   }
 
   /** Whether an append would be accepted on the current path. */
@@ -314,8 +323,7 @@ export class RemotePeer {
   stop(): void {
     this.#prober?.stop();
     for (const reader of this.#readers) reader.stop();
-    this.#appends.stop();
-    this.#others.stop();
+    this.closeStreams();
     this.#pipeline.stop();
     this.#status.stop();
     if (this.#path !== null) this.#options.metrics.relayed.with(toLabel(this.#options.id)).set(0);

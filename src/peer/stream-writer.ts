@@ -27,6 +27,8 @@ export interface StreamRequest {
   readonly acceptsLmdb: boolean;
   /** Whether the peer relays messages, and accepts relayed ones. */
   readonly relays: boolean;
+  /** Whether the peer can apply the entries that replace a member. */
+  readonly supportsReplacement: boolean;
 }
 
 interface StreamWriterHooks {

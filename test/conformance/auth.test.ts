@@ -258,7 +258,7 @@ describe("enabling authentication", { skip }, () => {
     // Authenticate and health checks are open to all callers. etcd has no tenant service, so tenants.test.ts covers it.
     const others = methods
       .map(({ path }) => path)
-      .filter((path) => !/\/(grpc\.health|tenantspb|loadpb|usagepb|withdrawalpb)\./.test(path));
+      .filter((path) => !/\/(grpc\.health|tenantspb|loadpb|usagepb|withdrawalpb|replacementpb)\./.test(path));
     assert.deepEqual(
       others.filter((path) => !made.has(path)),
       ["/etcdserverpb.Auth/Authenticate"],

@@ -92,13 +92,16 @@ function randomFieldNumber(prng: Prng): number {
   return prng.pick([1, 2, 3, 14, 15, 16, 99, 2047, 2048, 19_000, 2 ** 29 - 1, 2 ** 29, 2 ** 28, 2 ** 31 - 1, 2 ** 31]);
 }
 
+/** Fields from this number on are etcd-ts extensions, which Go does not know. */
+const firstExtension = 50_000;
+
 /** Returns the encoding of a random message that is usually valid. */
 export function randomMessage(prng: Prng, descriptor: MessageDescriptor, depth = 5): Buffer {
   const parts: Buffer[] = [];
   const count = depth > 0 ? prng.below(5) : 0;
   for (let i = 0; i < count && descriptor.fields.length > 0; i++) {
     if (prng.oneIn(15)) parts.push(randomUnknownField(prng, randomFieldNumber(prng), 3));
-    const field = prng.pick(descriptor.fields);
+    const field = prng.pick(descriptor.fields.filter(({ number }) => number < firstExtension));
     parts.push(randomField(prng, field, depth));
     if (prng.oneIn(8)) parts.push(randomField(prng, field, depth));
   }

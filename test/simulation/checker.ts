@@ -32,6 +32,7 @@ export interface CheckedMember {
   readonly appliedIndex: number;
   /** Number of times that the member has started. */
   readonly starts: number;
+  readonly confState?: ConfState | undefined;
 }
 
 /** The process that leads a term. */
@@ -50,6 +51,11 @@ const digestOf = (type: number, data: Uint8Array): string =>
 
 /** Number of recent configurations whose quorum may commit an entry. A leader may still be using an older one. */
 const confStatesKept = 3;
+
+function isQuorum({ voters, votersOutgoing }: ConfState, counts: (id: bigint) => boolean): boolean {
+  const hasMajority = (ids: readonly bigint[]): boolean => ids.filter(counts).length * 2 > ids.length;
+  return hasMajority(voters) && (votersOutgoing.length === 0 || hasMajority(votersOutgoing));
+}
 
 /** An entry that has not appeared in any member's log before. */
 export interface NewEntry {
@@ -174,7 +180,7 @@ export class Checker {
     if (index !== this.#committed.length) {
       this.#fail("no gaps", `${member.name} applies entry ${index} after ${this.#committed.length - 1}`);
     }
-    if (index > this.bootstrapIndex && !this.#quorumHolds(index, term)) {
+    if (index > this.bootstrapIndex && !this.#quorumHolds(index, term, type)) {
       this.#fail(
         "commit by a quorum",
         `${member.name} applies entry ${index} of term ${term}, which is not durable on a quorum`,
@@ -186,14 +192,12 @@ export class Checker {
     if (type === EntryType.Normal && data.length > 0) this.oracle.apply(index, data);
   }
 
-  #quorumHolds(index: number, term: number): boolean {
+  #quorumHolds(index: number, term: number, type: EntryType): boolean {
     const holders = new Set<bigint>();
     for (const { id, disk } of this.#members()) if (disk.holds(index, term)) holders.add(id);
-    const majority = (ids: readonly bigint[]): boolean =>
-      ids.length === 0 || ids.filter((id) => holders.has(id)).length * 2 > ids.length;
-    return this.#recentConfStates.some(
-      ({ voters, votersOutgoing }) => voters.length > 0 && majority(voters) && majority(votersOutgoing),
-    );
+    // A leader that holds a configuration change has applied the previous one.
+    const possible = type === EntryType.Normal ? this.#recentConfStates : this.#recentConfStates.slice(-1);
+    return possible.some((confState) => isQuorum(confState, (id) => holders.has(id)));
   }
 
   /** Called when the apply thread has processed a configuration change. `members` is the resulting membership. */
@@ -201,9 +205,9 @@ export class Checker {
     member: CheckedMember,
     { index, confState, members }: { index: number; confState: ConfState; members: readonly { id: bigint }[] },
   ): void {
-    const { voters, learners } = confState;
+    const { voters, learners, learnersNext } = confState;
     const isSame =
-      [...voters, ...learners].sort().join() ===
+      [...voters, ...learners, ...learnersNext].sort().join() ===
       members
         .map(({ id }) => id)
         .sort()
@@ -320,11 +324,14 @@ export class Checker {
    * Called when a member becomes leader or acts as one. A restarted member counts as a different leader, because it may
    * have lost entries that it has already replicated.
    */
-  leads({ id, name, disk, starts }: CheckedMember, term: number): void {
+  leads({ id, name, disk, starts, confState }: CheckedMember, term: number): void {
     const known = this.#leaders.get(term);
     if (known === undefined) {
       if (disk.hardState.term < term)
         this.#fail("lead after durable", `${name} leads term ${term}, which is not durable`);
+      const hasVoted = (voter: bigint): boolean => voter === id || this.#votes.get(`${voter}:${term}`) === id;
+      if (confState !== undefined && confState.votersOutgoing.length > 0 && !isQuorum(confState, hasVoted))
+        this.#fail("election by a quorum", `${name} leads term ${term} without a majority of both sets of voters`);
       this.#leaders.set(term, { id, starts, entryTerms: new Map() });
       this.elections++;
     } else if (known.id !== id) this.#fail("one leader per term", `${name} is the second leader in term ${term}`);

@@ -45,6 +45,8 @@ export const faultEffects = [
   "removeMember",
   "updateMember",
   "promoteMember",
+  "replaceMember",
+  "fault in a joint configuration",
   "moveLeader",
   "rejoin",
   "setting for tenants made",

@@ -6,6 +6,8 @@ import type { World } from "./world.js";
 export class FaultInjector {
   readonly #world: World;
   #ended = false;
+  /** Faults that wait for members to apply `count` more ConfChangeV2 entries. */
+  readonly #waiting: { count: number; readonly faults: readonly Fault[] }[] = [];
 
   constructor(world: World) {
     this.#world = world;
@@ -19,6 +21,16 @@ export class FaultInjector {
   /** Stops injecting faults. Pending fault recoveries are skipped too, because the world heals everything at once. */
   end(): void {
     this.#ended = true;
+  }
+
+  /** Called when a member's Raft has applied a ConfChangeV2. */
+  jointChangeApplied(isJoint: boolean): void {
+    const { faultCounts, timeline } = this.#world;
+    for (const waiting of this.#waiting) {
+      if (--waiting.count !== 0 || this.#ended) continue;
+      if (isJoint) faultCounts.note("fault in a joint configuration");
+      for (const fault of waiting.faults) timeline.after(fault.atMs, () => this.#inject(fault));
+    }
   }
 
   #member(i: number): SimulatedMember {
@@ -79,6 +91,10 @@ export class FaultInjector {
       case "updateMember":
       case "promoteMember":
       case "moveLeader":
+        this.#world.operator.change(fault, this.#member(fault.member));
+        break;
+      case "replaceMember":
+        if (fault.triggered !== undefined) this.#waiting.push({ ...fault.triggered });
         this.#world.operator.change(fault, this.#member(fault.member));
         break;
       case "rejoin":

@@ -1,7 +1,7 @@
 /**
  * Adds to a scenario what production reaches only with much data or an unusual network: small thresholds for the apply
  * thread and for Raft, key index checkpoints, defragmentations, false reports of an exit, an outage of all disks,
- * congested connections and reports of unreachable peers.
+ * congested connections, reports of unreachable peers, and replacements of members.
  */
 import { Random } from "./random.js";
 import { leader, type Fault, type Scenario } from "./scenario.js";
@@ -17,6 +17,7 @@ export function withRarePaths(scenario: Scenario): Scenario {
     withSmallRaftLimits,
     withCongestion,
     withUnreachableReports,
+    withReplacements,
   ];
   return additions.reduce((before, add) => add(before), scenario);
 }
@@ -141,4 +142,26 @@ function withUnreachableReports(scenario: Scenario): Scenario {
     ...someConnections(scenario, random),
   }));
   return { ...scenario, unreachableOneIn: random.pick([1, 3, 20]), faults: [...scenario.faults, ...faults] };
+}
+
+/** A joint configuration lasts for one round trip, so most replacements bring faults that start within it. */
+function withReplacements(scenario: Scenario): Scenario {
+  const { seed, members, electionMs, tenantCalls } = scenario;
+  const random = new Random(seed, 120);
+  if (!random.oneIn(4) || tenantCalls !== undefined) return scenario;
+  const faults = someTimes(scenario, random)
+    .toSorted((a, b) => a - b)
+    .map((atMs, earlier): Fault => {
+      const all = Array.from({ length: members + earlier + 1 }, (_, i) => i);
+      const side = new Set(random.shuffled(all).slice(0, all.length >> 1));
+      const links = all.flatMap((a) => all.filter((b) => side.has(a) !== side.has(b)).map((b) => [a, b] as const));
+      const split: Fault = { kind: "cut", atMs: 0, forMs: 4 * electionMs, links };
+      const restart = crash(0, random.oneIn(3) ? random.pick(all) : leader, null);
+      const blackout: Fault = { kind: "blackout", atMs: 0, downMs: 10 };
+      const during = random.pick([[], [split], [split, restart], [split, restart], [restart], [blackout]]);
+      const triggered = { count: 1 + random.below(random.pick([1, 2]) * all.length), faults: during };
+      const target = random.oneIn(3) ? leader : random.below(members + earlier);
+      return { kind: "replaceMember", atMs, member: random.below(members), target, triggered };
+    });
+  return { ...scenario, faults: [...scenario.faults, ...faults] };
 }

@@ -1,4 +1,5 @@
 /** The state of a simulated member that outlives its processes: its disk, its clock and its lifecycle. */
+import type { ConfState } from "../../src/proto/index.js";
 import type { ReplayedLog, MemberIdentity } from "../../src/server/index.js";
 import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
@@ -116,6 +117,11 @@ export class SimulatedMember implements CheckedMember {
       this.#crashBackend();
       this.removed = true;
     });
+  }
+
+  /** The configuration in which the member's Raft runs. */
+  get confState(): ConfState | undefined {
+    return this.process?.core?.raft.node.confState;
   }
 
   /** Restarts a removed member, as an operator might. */

@@ -295,7 +295,6 @@ const configurations: readonly Mutation[] = [
     name: "one half of a joint configuration decides",
     rule: "both halves must agree (thesis §4.3)",
     edits: [edit("raft/configuration", "return this.isJoint ? Math.min(", "return false ? Math.min(")],
-    test: searchFrom("a joint configuration that"),
   },
   ...(["commits", "elections", "reads"] as const).flatMap((use) =>
     Object.entries({ old: newVotersOnly, new: oldVotersOnly }).map(([ignored, expression]) => ({

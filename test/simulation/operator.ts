@@ -6,12 +6,12 @@ import type { ConfChangeOutcome } from "../../src/server/index.js";
 import type { Member } from "../../src/state/membership/index.js";
 import { SimulatedMember } from "./member.js";
 import type { MemberProcess } from "./process.js";
-import type { Fault } from "./scenario.js";
+import { leader, type Fault } from "./scenario.js";
 import type { World } from "./world.js";
 
 type Change = Extract<
   Fault,
-  { kind: "addMember" | "removeMember" | "updateMember" | "promoteMember" | "moveLeader" | "rejoin" }
+  { kind: "addMember" | "removeMember" | "updateMember" | "promoteMember" | "replaceMember" | "moveLeader" | "rejoin" }
 >;
 
 /** Time after which a request without a response is canceled. */
@@ -35,6 +35,8 @@ const expectedErrors: ReadonlySet<string> = new Set([
   notInSync,
   "etcdserver: member not found",
   "etcdserver: Peer URLs already exists",
+  "etcdserver: can only replace a voting member",
+  "etcdserver: a member is being replaced; wait until that is complete, or abandon it by removing the new learner",
   "etcdserver: no leader",
   "etcdserver: not leader",
   "etcdserver: bad leader transferee",
@@ -109,6 +111,11 @@ export class Operator {
             if (outcome.error === null) this.#start(added!);
           });
         }
+        case "replaceMember":
+          return reconfiguration.replace(target, [`http://n${this.#added++}:2380`], (outcome, added) => {
+            done(outcome);
+            if (outcome.error === null) this.#start(added!);
+          });
         case "removeMember":
           return reconfiguration.remove(target, done);
         case "updateMember":
@@ -129,6 +136,7 @@ export class Operator {
 
   /** Returns the ID of a change's target. A promotion targets a learner if there is one. */
   #targetOf({ kind, target }: { kind: Fault["kind"]; target: number }, known: Iterable<Member>): bigint {
+    if (target === leader) return this.#world.leader.id;
     const { members } = this.#world;
     const learners = [...known].filter(({ isLearner }) => isLearner);
     const candidates = kind === "promoteMember" && learners.length > 0 ? learners : members;

@@ -176,6 +176,12 @@ export class SimulatedPeers implements PeerNetwork {
   /** Nothing to do, because every simulated member is an etcd-ts member. */
   requireTenants(): void {}
 
+  requireReplacement(): void {}
+
+  supportsReplacement(): boolean {
+    return true;
+  }
+
   activeSince(id: bigint): number | null {
     const { member } = this.#process;
     const { network, timeline } = member.world;

@@ -311,12 +311,14 @@ export class MemberProcess {
     const { type } = message;
     if (type === "log" || type === "metrics" || type === "stopped") return;
     if (type === "flushed" || type === "hashes" || type === "sizes" || type === "rootHash") return;
-    if (message.type === "confChange") checker.confChanged(this.member, message);
+    const isChange = message.type === "confChange" || message.type === "jointChange";
+    if (isChange) checker.confChanged(this.member, message);
     const { now } = world.timeline;
     this.#lastPost = Math.max(this.#lastPost, now + world.threadRandom.around(0.05));
     this.main.run(this.#lastPost - now, () => {
-      if (message.type === "confChange") this.#confChangedIndex = message.index;
+      if (isChange) this.#confChangedIndex = message.index;
       this.#core?.onApplyEvent(message);
+      if (message.type === "jointChange") world.faults.jointChangeApplied(message.confState.votersOutgoing.length > 0);
     });
   }
 

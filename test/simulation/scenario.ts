@@ -105,6 +105,15 @@ export type Fault =
       readonly member: number;
       readonly target: number;
     }
+  /** The operator replaces the voter `target`, or the leader. */
+  | {
+      readonly kind: "replaceMember";
+      readonly atMs: number;
+      readonly member: number;
+      readonly target: number;
+      /** Faults that start `atMs` after the members have applied `count` more ConfChangeV2 entries in all. */
+      readonly triggered?: { readonly count: number; readonly faults: readonly Fault[] };
+    }
   /** Tells `observers` that the member's process has exited, although it keeps running. */
   | {
       readonly kind: "falseExit";

@@ -74,7 +74,7 @@ export class World {
   readonly raftRandom: Random;
   readonly faultRandom: Random;
   readonly trace: Trace | null;
-  readonly #faults: FaultInjector;
+  readonly faults: FaultInjector;
   readonly faultCounts = new FaultCounts();
   readonly #byId = new Map<bigint, SimulatedMember>();
   /** Whether the fault phase is over. */
@@ -111,7 +111,7 @@ export class World {
     this.checker.committed = (index, term) => this.leaseChecks.committed(index, term);
     this.network.conditions = scenario.weather;
     this.clients = new Clients(this, scenario.operations);
-    this.#faults = new FaultInjector(this);
+    this.faults = new FaultInjector(this);
     if (trace !== null) trace.now = () => this.timeline.now;
   }
 
@@ -210,7 +210,7 @@ export class World {
     this.leaseClients.schedule(leases, compactions);
     this.watchClients.schedule(watches);
     scheduleTenantCalls(this, tenantCalls);
-    this.#faults.schedule();
+    this.faults.schedule();
     await this.#until(this.scenario.durationMs, () => false);
     this.#heal();
     // Members that were down may know of members that no other member knows of.
@@ -267,7 +267,7 @@ export class World {
   #heal(): void {
     this.trace?.note(null, "heal");
     this.healed = true;
-    this.#faults.end();
+    this.faults.end();
     this.network.heal();
     this.clients.dropOperationsBefore(this.timeline.now - backlogMs);
     this.operator.startReconciling();
@@ -330,7 +330,8 @@ export class World {
     return this.members.every((member) => {
       const { up, process, backend } = member;
       if (!this.#isActive(member)) return true;
-      return up && process!.appliedIndex === committedIndex && backend.flushedIndex === committedIndex;
+      if (!up || process!.core!.cluster.view.replacement !== null) return false;
+      return process!.appliedIndex === committedIndex && backend.flushedIndex === committedIndex;
     });
   }
 

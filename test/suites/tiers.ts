@@ -28,6 +28,8 @@ export const extendedFiles: readonly string[] = [
     "migration",
     "mixed",
     "read-retry",
+    "replace",
+    "replace-zones",
     "switch-binaries",
   ]),
   "test/e2e/comparison/under-faults",

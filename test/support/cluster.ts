@@ -177,7 +177,7 @@ export class Cluster {
   ): Promise<Cluster> {
     const cluster = new Cluster(await temporaryDir(options.parent), flags, options);
     for (const _ of commands) {
-      const founder = await cluster.#allocateMember();
+      const founder = await cluster.allocateMember();
       if (options.hasSmallDisk === true && cluster.members.length === 1) await cluster.#mountSmallDisk(founder);
       await options.prepare?.(founder);
     }
@@ -208,7 +208,7 @@ export class Cluster {
 
   async #join(command: Command, isLearner: boolean): Promise<ClusterMember> {
     const [first] = this.members as [ClusterMember];
-    const added = await this.#allocateMember();
+    const added = await this.allocateMember();
     const isThere = (peers: readonly JsonObject[]): boolean =>
       peers.some(({ peerURLs }) => (peerURLs as string[]).includes(added.peerUrl));
     await this.#changeMembership(first, "MemberAdd", { peerURLs: [added.peerUrl], isLearner }, isThere);
@@ -320,7 +320,8 @@ export class Cluster {
     await this.#dir.remove();
   }
 
-  async #allocateMember(): Promise<ClusterMember> {
+  /** Adds a member to `members`, without telling the cluster or starting it. */
+  async allocateMember(): Promise<ClusterMember> {
     const ports = (await freePorts(this.#network === undefined ? 2 : 3)) as [number, number, ...number[]];
     await this.#network?.listen(`http://127.0.0.1:${ports[1]}`, ports[2]!);
     const name = `m${ports[0]}`;

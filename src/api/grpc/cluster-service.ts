@@ -1,6 +1,6 @@
 /**
- * Handles the membership changes of etcdserverpb.Cluster, Maintenance's MoveLeader and Downgrade, and drains. A
- * canceled call gets no response, but the requested change may still take effect.
+ * Handles the membership changes of etcdserverpb.Cluster, Maintenance's MoveLeader and Downgrade, drains and
+ * replacements. A canceled call gets no response, but the requested change may still take effect.
  * Thread: main.
  */
 import { EtcdError, ErrMemberBadUrls, GrpcCode } from "../../proto/errors/index.js";
@@ -13,6 +13,7 @@ import {
   decodeMemberRemoveRequest,
   decodeMemberUpdateRequest,
   decodeMoveLeaderRequest,
+  decodeReplaceRequest,
   DowngradeRequestDescriptor,
   DrainRequestDescriptor,
   encodeDowngradeResponse,
@@ -27,10 +28,11 @@ import {
   MemberRemoveRequestDescriptor,
   MemberUpdateRequestDescriptor,
   MoveLeaderRequestDescriptor,
+  ReplaceRequestDescriptor,
   type MemberInit,
   type ResponseHeaderInit,
 } from "../../proto/index.js";
-import type { ConfChangeDone, EtcdServer } from "../../server/index.js";
+import type { ConfChangeDone, ConfChangeOutcome, EtcdServer } from "../../server/index.js";
 
 /** The request type of each method. */
 export const clusterRequests = {
@@ -42,6 +44,7 @@ export const clusterRequests = {
   downgrade: DowngradeRequestDescriptor,
   drain: DrainRequestDescriptor,
   undrain: DrainRequestDescriptor,
+  replace: ReplaceRequestDescriptor,
 } as const;
 export type ClusterMethod = keyof typeof clusterRequests;
 
@@ -67,12 +70,19 @@ export class ClusterService {
 
   memberAdd(callId: number, bytes: Uint8Array, start: number, end: number): void {
     const { peerURLs, isLearner } = decodeMemberAddRequest(bytes, start, end);
-    this.#startCall(callId, () =>
-      this.#reconfiguration.add(peerURLs, isLearner, (outcome, added) => {
-        const encode: EncodeMembers = (response) => encodeMemberAddResponse({ ...response, member: protoOf(added!) });
-        this.#completionFor(callId, encode)(outcome);
-      }),
-    );
+    this.#startCall(callId, () => this.#reconfiguration.add(peerURLs, isLearner, this.#additionFor(callId)));
+  }
+
+  replace(callId: number, bytes: Uint8Array, start: number, end: number): void {
+    const { ID, peerURLs } = decodeReplaceRequest(bytes, start, end);
+    this.#startCall(callId, () => this.#reconfiguration.replace(ID, peerURLs, this.#additionFor(callId)));
+  }
+
+  #additionFor(callId: number): (outcome: ConfChangeOutcome, added: Member | null) => void {
+    return (outcome, added) => {
+      const encode: EncodeMembers = (response) => encodeMemberAddResponse({ ...response, member: protoOf(added!) });
+      this.#completionFor(callId, encode)(outcome);
+    };
   }
 
   memberRemove(callId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -185,6 +195,6 @@ export class ClusterService {
   }
 }
 
-function protoOf({ id, name, peerURLs, clientURLs, isLearner }: Member): MemberInit {
-  return { ID: id, name, peerURLs, clientURLs, isLearner };
+function protoOf({ id, name, peerURLs, clientURLs, isLearner, replacedBy }: Member): MemberInit {
+  return { ID: id, name, peerURLs, clientURLs, isLearner, replacedBy };
 }

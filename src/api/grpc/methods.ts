@@ -67,6 +67,7 @@ const servedPaths = [
   "/loadpb.Load/List",
   "/withdrawalpb.Withdrawal/Drain",
   "/withdrawalpb.Withdrawal/Undrain",
+  "/replacementpb.Replacement/Replace",
   ...handedOverPaths,
   "/grpc.health.v1.Health/Check",
   "/grpc.health.v1.Health/List",

@@ -206,6 +206,7 @@ export class Router {
       "/loadpb.Load/List": () => this.#loadList(),
       "/withdrawalpb.Withdrawal/Drain": () => this.#clusterCall("drain"),
       "/withdrawalpb.Withdrawal/Undrain": () => this.#clusterCall("undrain"),
+      "/replacementpb.Replacement/Replace": () => this.#clusterCall("replace"),
       "/grpc.health.v1.Health/Check": () => this.#health.check(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/List": () => this.#health.list(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/Watch": () => this.#health.watch(...this.#call.idAndRequest()),
@@ -224,6 +225,7 @@ export class Router {
       "/etcdserverpb.Cluster/MemberPromote": this.#cluster,
       "/withdrawalpb.Withdrawal/Drain": this.#cluster,
       "/withdrawalpb.Withdrawal/Undrain": this.#cluster,
+      "/replacementpb.Replacement/Replace": this.#cluster,
       "/grpc.health.v1.Health/Watch": this.#health,
     };
     this.#owners = servedMethods.map(({ path }) => owners[path] ?? (path in table ? null : this.#handedOver));

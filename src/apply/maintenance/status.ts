@@ -67,6 +67,7 @@ export function encodeMemberList(sources: StatusSources, header: CallsHeader): U
       peerURLs: member.peerURLs,
       clientURLs: member.clientURLs,
       isLearner: member.isLearner,
+      replacedBy: member.replacedBy,
     })),
   });
 }

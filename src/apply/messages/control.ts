@@ -178,6 +178,13 @@ export type FromApply =
       /** True if this member was removed and must stop. */
       readonly removedSelf: boolean;
     }
+  /** Like "confChange", for a ConfChangeV2 entry, which enters or leaves a joint configuration. */
+  | {
+      readonly type: "jointChange";
+      readonly index: number;
+      readonly confState: ConfState;
+      readonly members: readonly Member[];
+    }
   | { readonly type: "clusterVersion"; readonly index: number; readonly version: string }
   | { readonly type: "downgrade"; readonly index: number; readonly downgrade: DowngradeInfo }
   /**

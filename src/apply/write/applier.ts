@@ -504,8 +504,11 @@ export class Applier {
   }
 
   #applyConfChange(type: number, index: number, term: number, start: number, end: number): void {
-    if (type !== EntryType.ConfChange) throw new ApplyError(`entry type ${type} is not implemented`);
-    const confState = this.#cluster.confChange(index, this.#bytes, start, end);
+    if (type > EntryType.ConfChangeV2) throw new ApplyError(`entry type ${type} is not implemented`);
+    const confState =
+      type === EntryType.ConfChange
+        ? this.#cluster.confChange(index, this.#bytes, start, end)
+        : this.#cluster.jointChange(index, this.#bytes.subarray(start, end));
     this.#backend.endEntry(index, term, confState);
     this.#startMs = this.#options.clock.now();
   }

@@ -64,6 +64,14 @@ export class ClusterApplier {
     return rejection === null ? membership.confStateBytes() : undefined;
   }
 
+  /** Applies a ConfChangeV2. Returns the ConfState to store with the entry. */
+  jointChange(index: number, data: Uint8Array): Uint8Array | undefined {
+    const { membership, post } = this.#options;
+    membership.applyJoint(data);
+    post({ type: "jointChange", index, confState: membership.confState!, members: membership.sortedMembers() });
+    return membership.confStateBytes();
+  }
+
   clusterVersion(index: number, bytes: Uint8Array, start: number, end: number): void {
     const { membership, post } = this.#options;
     membership.setClusterVersion(decodeClusterVersionSetRequest(bytes, start, end).ver);

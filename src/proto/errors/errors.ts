@@ -376,6 +376,30 @@ export const ErrMembersChanged = defineError(
   "etcdserver: a member was added concurrently and has not confirmed support for tenant settings; retry the request",
 );
 
+export const ErrReplacementInProgress = defineError(
+  "ErrReplacementInProgress",
+  GrpcCode.FailedPrecondition,
+  "etcdserver: a member is being replaced; wait until that is complete, or abandon it by removing the new learner",
+);
+export const ErrReplacedNotVoter = defineError(
+  "ErrReplacedNotVoter",
+  GrpcCode.FailedPrecondition,
+  "etcdserver: can only replace a voting member",
+);
+export const ErrReplacedRunning = defineError(
+  "ErrReplacedRunning",
+  GrpcCode.FailedPrecondition,
+  "etcdserver: the member is still running at this peer URL; stop it, or give the new member another URL",
+);
+
+/** Returns the error for a replacement while `member` runs etcd or an earlier release, or has not been reached yet. */
+export function replacementUnsupportedError(member: string, isReached: boolean): EtcdError {
+  const text = `etcdserver: all members must support replacement, but member ${member}`;
+  return isReached
+    ? new EtcdError(GrpcCode.Unimplemented, `${text} runs etcd or an earlier release`)
+    : new EtcdError(GrpcCode.Unavailable, `${text} is unreachable and has not confirmed support`);
+}
+
 /**
  * Returns the error for a change to tenant settings (quotas and rate limits) while `member` has not reported that it
  * supports them, because it runs etcd or is unreachable.

@@ -636,6 +636,17 @@ export {
   encodeRaftConfChangeV2,
 } from "./raft.js";
 export {
+  type ReplaceRequest,
+  type ReplaceRequestInit,
+  ReplaceRequestDescriptor,
+  newReplaceRequest,
+  mergeReplaceRequest,
+  decodeReplaceRequest,
+  sizeReplaceRequest,
+  writeReplaceRequest,
+  encodeReplaceRequest,
+} from "./replacement.js";
+export {
   AlarmType,
   AlarmTypeDescriptor,
   SortOrder,
@@ -1736,6 +1747,7 @@ export {
   healthRpc,
   loadRpc,
   lockRpc,
+  replacementRpc,
   kvRpc,
   watchRpc,
   leaseRpc,

@@ -39,7 +39,10 @@ import {
   encodeUnlockRequest,
   decodeUnlockResponse,
 } from "./lock.js";
+import { ReplaceRequestDescriptor, encodeReplaceRequest } from "./replacement.js";
 import {
+  MemberAddResponseDescriptor,
+  decodeMemberAddResponse,
   RangeRequestDescriptor,
   RangeResponseDescriptor,
   encodeRangeRequest,
@@ -87,9 +90,7 @@ import {
   encodeLeaseLeasesRequest,
   decodeLeaseLeasesResponse,
   MemberAddRequestDescriptor,
-  MemberAddResponseDescriptor,
   encodeMemberAddRequest,
-  decodeMemberAddResponse,
   MemberRemoveRequestDescriptor,
   MemberRemoveResponseDescriptor,
   encodeMemberRemoveRequest,
@@ -293,6 +294,16 @@ export const lockRpc = {
     path: "/v3lockpb.Lock/Unlock",
     encode: encodeUnlockRequest,
     decode: decodeUnlockResponse,
+    isRepeatable: false,
+  },
+} as const;
+
+/** The methods of replacementpb.Replacement. */
+export const replacementRpc = {
+  Replace: {
+    path: "/replacementpb.Replacement/Replace",
+    encode: encodeReplaceRequest,
+    decode: decodeMemberAddResponse,
     isRepeatable: false,
   },
 } as const;
@@ -700,6 +711,15 @@ export const methods: readonly MethodDescriptor[] = [
     serverStreams: false,
     request: UnlockRequestDescriptor,
     response: UnlockResponseDescriptor,
+  },
+  {
+    path: "/replacementpb.Replacement/Replace",
+    service: "replacementpb.Replacement",
+    name: "Replace",
+    clientStreams: false,
+    serverStreams: false,
+    request: ReplaceRequestDescriptor,
+    response: MemberAddResponseDescriptor,
   },
   {
     path: "/etcdserverpb.KV/Range",

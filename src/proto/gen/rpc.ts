@@ -3309,6 +3309,7 @@ export interface Member {
   peerURLs: string[];
   clientURLs: string[];
   isLearner: boolean;
+  replacedBy: bigint;
 }
 export interface MemberInit {
   ID?: bigint | undefined;
@@ -3316,10 +3317,11 @@ export interface MemberInit {
   peerURLs?: readonly string[] | undefined;
   clientURLs?: readonly string[] | undefined;
   isLearner?: boolean | undefined;
+  replacedBy?: bigint | undefined;
 }
 
 export function newMember(): Member {
-  return { ID: 0n, name: "", peerURLs: [], clientURLs: [], isLearner: false };
+  return { ID: 0n, name: "", peerURLs: [], clientURLs: [], isLearner: false, replacedBy: 0n };
 }
 
 export function mergeMember(m: Member, r: wire.WireReader, end: number): void {
@@ -3344,6 +3346,10 @@ export function mergeMember(m: Member, r: wire.WireReader, end: number): void {
       }
       case 40: {
         m.isLearner = r.bool(end);
+        break;
+      }
+      case 400000: {
+        m.replacedBy = r.uint64(end);
         break;
       }
       default:
@@ -3377,6 +3383,9 @@ export function sizeMember(m: MemberInit): number {
   if (m.isLearner) {
     size += 1 + 1;
   }
+  if (m.replacedBy !== undefined && m.replacedBy !== 0n) {
+    size += 3 + wire.sizeVarint64(m.replacedBy);
+  }
   return size;
 }
 export function writeMember(m: MemberInit, bytes: Uint8Array, at: number): number {
@@ -3402,6 +3411,10 @@ export function writeMember(m: MemberInit, bytes: Uint8Array, at: number): numbe
     bytes[at++] = 40;
     bytes[at++] = m.isLearner ? 1 : 0;
   }
+  if (m.replacedBy !== undefined && m.replacedBy !== 0n) {
+    at = wire.writeVarint(400000, bytes, at);
+    at = wire.writeVarint64(m.replacedBy, bytes, at);
+  }
   return at;
 }
 export function encodeMember(m: MemberInit): Uint8Array {
@@ -3416,6 +3429,7 @@ export const MemberDescriptor: Described = /* @__PURE__ */ describeMessage("etcd
   [3, "peerURLs", "string", { repeated: true }],
   [4, "clientURLs", "string", { repeated: true }],
   [5, "isLearner", "bool"],
+  [50000, "replacedBy", "uint64"],
 ]);
 
 export interface MemberAddRequest {

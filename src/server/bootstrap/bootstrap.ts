@@ -125,7 +125,7 @@ export function firstEntries(members: readonly Member[]): EntryBatch {
   return confChangeEntries({ term: 1, firstIndex: 1 }, changes);
 }
 
-/** Returns a batch with one entry for each encoded ConfChange in `data`. */
+/** Returns a batch with one entry for each encoded ConfChange in `data`. An empty one leaves a joint configuration. */
 export function confChangeEntries(
   at: { readonly term: number; readonly firstIndex: number },
   data: readonly Uint8Array[],
@@ -134,7 +134,7 @@ export function confChangeEntries(
   data.reduce((end, each, i) => (ends[i] = end + each.length), 0);
   return new EntryBatch({
     ...at,
-    types: new Uint8Array(data.length).fill(EntryType.ConfChange),
+    types: Uint8Array.from(data, ({ length }) => (length === 0 ? EntryType.ConfChangeV2 : EntryType.ConfChange)),
     ends,
     bytes: Buffer.concat(data),
   });

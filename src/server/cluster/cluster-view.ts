@@ -4,7 +4,13 @@
  *
  * Thread: main.
  */
-import type { DowngradeInfo, Member, Membership } from "../../state/membership/index.js";
+import {
+  replacementOf,
+  type DowngradeInfo,
+  type Member,
+  type Membership,
+  type Replacement,
+} from "../../state/membership/index.js";
 
 /** The cluster state that the apply thread reports at startup. */
 export interface ClusterState {
@@ -70,6 +76,10 @@ export class ClusterView implements Membership {
     known.delete(this.#localId);
     return [...known.values()];
   }
+  get replacement(): Replacement | null {
+    return replacementOf(this.#members);
+  }
+  /** In a joint configuration, the voters of both sets. */
   get voters(): readonly Member[] {
     return [...this.#members.values()].filter(({ isLearner }) => !isLearner);
   }

@@ -19,6 +19,7 @@ class Harness {
   readonly proposed: Uint8Array[] = [];
   readonly node = {
     hasPendingConfChange: false,
+    log: { prevIndex: 0 },
     propose: ({ bytes }: EntryBatch) => {
       this.proposed.push(bytes);
       this.node.hasPendingConfChange = true;
@@ -55,6 +56,7 @@ class Harness {
         removed: () => void this.removals++,
       },
       { members, removedMembers: [], clusterVersion: "3.7.0", downgrade },
+      [],
     );
   }
 

@@ -5,7 +5,7 @@
  *
  * Thread: main.
  */
-import type { Logger } from "../../platform/base/index.js";
+import type { EntryBatch, Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import {
   ErrTimeout,
@@ -27,6 +27,7 @@ import { LeaderCalls } from "../requests/leader-calls.js";
 import { LeaderTransfer } from "./leader-transfer.js";
 import { Reconfiguration } from "./reconfiguration.js";
 import { Bids } from "../priority/bids.js";
+import { Replacer } from "./replacer.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { TimeoutErrorSource } from "../requests/proposals.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
@@ -59,11 +60,13 @@ export class Cluster implements TimeoutErrorSource {
   readonly downgrades: Downgrades;
   readonly #options: ClusterOptions;
   readonly #confChanges: ConfChanges;
+  readonly #replacer: Replacer;
   #nextPromotionMs = 0;
   /** When this member last learned of a new leader. */
   #leaderSinceMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: ClusterOptions, state: ClusterState) {
+  /** `batches` is the Raft log at startup. */
+  constructor(options: ClusterOptions, state: ClusterState, batches: readonly EntryBatch[]) {
     const { config, identity } = options;
     this.#options = options;
     this.view = new ClusterView(identity.memberId, state, config.serveAsLearner);
@@ -75,6 +78,7 @@ export class Cluster implements TimeoutErrorSource {
     this.#confChanges = new ConfChanges(common);
     this.bids = new Bids(common);
     this.transfer = new LeaderTransfer({ ...common, bids: this.bids });
+    this.#replacer = new Replacer(common, batches);
     const { barriers, leaderCalls } = this;
     this.reconfiguration = new Reconfiguration({
       ...common,
@@ -119,6 +123,7 @@ export class Cluster implements TimeoutErrorSource {
     this.barriers.tick();
     this.downgrades.tick();
     this.transfer.tick(stalledMs);
+    this.#replacer.tick();
     this.versions.tick(this.#options.nowMs());
     if (this.#options.config.rejoinAfterLoss) this.#requestPromotion(this.#options.nowMs());
   }
@@ -130,6 +135,7 @@ export class Cluster implements TimeoutErrorSource {
   #requestPromotion(nowMs: number): void {
     const { identity, logger, raft } = this.#options;
     if (this.view.local?.isLearner !== true || raft.leader === none || nowMs < this.#nextPromotionMs) return;
+    if (this.reconfiguration.isPartOfReplacement(identity.memberId)) return;
     this.#nextPromotionMs = Number.POSITIVE_INFINITY;
     this.reconfiguration.promote(identity.memberId, ({ error }) => {
       this.#nextPromotionMs = this.#options.nowMs() + promotionRetryMs;
@@ -145,9 +151,14 @@ export class Cluster implements TimeoutErrorSource {
     switch (event.type) {
       case "confChange":
         this.view.setMembers(event.members);
+        this.#replacer.membersChanged();
         if (event.rejection === null) this.#options.network.setMembers(this.view.transportPeers);
         this.#confChanges.applied(event);
         if (event.removedSelf) this.#options.removed();
+        break;
+      case "jointChange":
+        this.view.setMembers(event.members);
+        this.#replacer.jointChangeApplied(event.index);
         break;
       case "members":
         this.view.setMembers(event.members);
@@ -158,6 +169,7 @@ export class Cluster implements TimeoutErrorSource {
         break;
       case "installed":
         this.view.installed(event);
+        this.#replacer.membersChanged();
         this.syncMembership();
         this.downgrades.applied(event.downgrade);
         break;

@@ -8,11 +8,13 @@ interface RecordedRequest {
   readonly respond: (respond: PeerRpcResponse) => void;
 }
 
-export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest"> {
+export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsReplacement"> {
   /** Requests that the test has not responded to yet. */
   readonly pending: RecordedRequest[] = [];
   /** The time since which each peer has been connected, by member ID. */
   readonly active = new Map<bigint, number>();
+  /** Whether each peer that has ever connected supports replacement, by member ID. */
+  readonly support = new Map<bigint, boolean>();
   readonly #onRequest: ((request: RecordedRequest) => void) | undefined;
 
   /** `onRequest` handles each request immediately. Without it, requests accumulate in `pending`. */
@@ -25,6 +27,10 @@ export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest
     const recorded = { peer, request: request as PeerRpcRequest, respond: done as (response: PeerRpcResponse) => void };
     if (this.#onRequest === undefined) this.pending.push(recorded);
     else this.#onRequest(recorded);
+  }
+
+  supportsReplacement(id: bigint): boolean | null {
+    return this.support.get(id) ?? null;
   }
 
   activeSince(id: bigint): number | null {

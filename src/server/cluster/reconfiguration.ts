@@ -10,13 +10,18 @@ import {
   ErrMemberBadUrls,
   ErrMemberNotEnoughStarted,
   ErrMemberNotFound,
+  ErrReplacedNotVoter,
+  ErrReplacedRunning,
+  ErrReplacementInProgress,
   ErrUnhealthy,
+  replacementUnsupportedError,
   type EtcdError,
 } from "../../proto/errors/index.js";
 import type { Logger } from "../../platform/base/index.js";
 import {
   formatMember,
   formatPromoteContext,
+  formatReplaceContext,
   memberIdOf,
   memberIdText,
   parsePeerUrls,
@@ -44,7 +49,7 @@ interface ReconfigurationOptions {
   /** --strict-reconfig-check. */
   readonly strict: boolean;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest">;
+  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsReplacement">;
   readonly barriers: Barriers;
   readonly leaderCalls: LeaderCalls;
   readonly nowMs: () => number;
@@ -54,6 +59,9 @@ interface ReconfigurationOptions {
   readonly confChanges: Pick<ConfChanges, "propose">;
   readonly raft: Pick<RaftLoop, "isLeader"> & { readonly node: Pick<RaftNode, "progress"> };
 }
+
+/** Receives the outcome of an addition, with the new member. */
+type AddDone = (outcome: ConfChangeOutcome, added: Member | null) => void;
 
 const rejected = (error: EtcdError): ConfChangeOutcome => ({ members: null, error });
 
@@ -68,15 +76,11 @@ export class Reconfiguration {
   }
 
   /** Adds a member with the given peer URLs. `done` also receives the new member. */
-  add(
-    peerURLs: readonly string[],
-    isLearner: boolean,
-    done: (outcome: ConfChangeOutcome, added: Member | null) => void,
-  ): CancelWait {
+  add(peerURLs: readonly string[], isLearner: boolean, done: AddDone): CancelWait {
     const urls = parsePeerUrls(peerURLs);
     if (urls === null) return this.#reject((outcome) => done(outcome, null), new ErrMemberBadUrls());
-    const id = memberIdOf(urls, "", Math.floor(this.#options.wallMs() / 1000));
-    const member: Member = { id, name: "", peerURLs: urls, clientURLs: [], isLearner };
+    const member = this.#newMember(urls, isLearner);
+    const { id } = member;
     const validate = (): EtcdError | null => (this.#options.strict ? this.#validateAdd(isLearner) : null);
     const error = validate();
     if (error !== null) return this.#reject((outcome) => done(outcome, member), error, "member add", id);
@@ -85,6 +89,63 @@ export class Reconfiguration {
     return this.#options.confChanges.propose({ type, nodeId: id, context, validate }, (outcome) =>
       done(outcome, member),
     );
+  }
+
+  #newMember(peerURLs: readonly string[], isLearner: boolean): Member {
+    const id = memberIdOf(peerURLs, "", Math.floor(this.#options.wallMs() / 1000));
+    return { id, name: "", peerURLs, clientURLs: [], isLearner };
+  }
+
+  /** Starts to replace a voter, as replacement.proto describes. `Replacer` takes the remaining steps. */
+  replace(oldId: bigint, peerURLs: readonly string[], done: AddDone): CancelWait {
+    const urls = parsePeerUrls(peerURLs);
+    if (urls === null) return this.#reject((outcome) => done(outcome, null), new ErrMemberBadUrls());
+    const { barriers, view } = this.#options;
+    // An earlier or concurrent request may have added the member, whatever the outcome of this one.
+    const finish: ConfChangeDone = ({ error }) => {
+      const added = this.#successorOf(oldId, urls);
+      if (added === undefined) done(rejected(error ?? new ErrReplacementInProgress()), null);
+      else done({ members: [...view.members.values()], error: null }, added);
+    };
+    let cancel: CancelWait | null = noopCancel;
+    barriers.linearizable((error) => {
+      if (cancel === null) return;
+      if (error !== null) done(rejected(error), null);
+      else if (this.#successorOf(oldId, urls) !== undefined) finish({ members: [], error: null });
+      else cancel = this.#startReplacement(oldId, urls, finish);
+    });
+    return () => {
+      cancel?.();
+      cancel = null;
+    };
+  }
+
+  /** Returns the member with these URLs, if it is replacing `oldId` or that has been removed. */
+  #successorOf(oldId: bigint, urls: readonly string[]): Member | undefined {
+    const { members, removed } = this.#options.view;
+    const found = [...members.values()].find(({ peerURLs }) => peerURLs.toSorted().join() === urls.toSorted().join());
+    return removed.has(oldId) || members.get(oldId)?.replacedBy === found?.id ? found : undefined;
+  }
+
+  #startReplacement(oldId: bigint, urls: readonly string[], done: ConfChangeDone): CancelWait {
+    const { confChanges, view } = this.#options;
+    const isInPlace = view.members.get(oldId)?.peerURLs.some((url) => urls.includes(url)) === true;
+    const validate = (): EtcdError | null => this.#validateReplace(oldId, isInPlace);
+    const error = validate();
+    if (error !== null) return this.#reject(done, error, "member replace", oldId);
+    if (isInPlace) {
+      // Once the removal has been proposed, the addition follows even if the caller has gone.
+      this.remove(oldId, (outcome) => (outcome.error === null ? void this.add(urls, true, done) : done(outcome)));
+      return noopCancel;
+    }
+    const learner = this.#newMember(urls, true);
+    const context = formatReplaceContext(learner, oldId);
+    return confChanges.propose({ type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate }, done);
+  }
+
+  isPartOfReplacement(id: bigint): boolean {
+    const { replacement } = this.#options.view;
+    return id === replacement?.oldId || id === replacement?.newId;
   }
 
   remove(id: bigint, done: ConfChangeDone): CancelWait {
@@ -188,8 +249,32 @@ export class Reconfiguration {
     return isSingle || this.#countHealthy(voters) >= quorum ? null : new ErrUnhealthy();
   }
 
+  /** Unlike an addition, this needs no spare voter, because the size of a quorum stays the same. */
+  #validateReplace(oldId: bigint, isInPlace: boolean): EtcdError | null {
+    const { localId, network, view } = this.#options;
+    const old = view.members.get(oldId);
+    if (old === undefined) return new ErrMemberNotFound();
+    if (view.replacement !== null) return new ErrReplacementInProgress();
+    if (old.isLearner) return new ErrReplacedNotVoter();
+    if (isInPlace) return oldId === localId || network.activeSince(oldId) !== null ? new ErrReplacedRunning() : null;
+    for (const { id, name } of view.others) {
+      const isSupported = network.supportsReplacement(id);
+      // A dead member cannot confirm anything. Should it return without support, the transport rejects it.
+      if (isSupported === true || (id === oldId && network.activeSince(id) === null)) continue;
+      return replacementUnsupportedError(name === "" ? memberIdText(id) : name, isSupported !== null);
+    }
+    return null;
+  }
+
   #validateRemove(id: bigint): EtcdError | null {
     const { localId, network, strict, view } = this.#options;
+    // It is too late to abandon the replacement, and `view.voters` may be two sets.
+    if (
+      view.replacement !== null &&
+      view.replacement.stage !== "catchingUp" &&
+      view.members.get(id)?.isLearner === false
+    )
+      return new ErrReplacementInProgress();
     const remaining = view.voters.filter((voter) => voter.id !== id);
     // Even without strict checks, because an etcd member panics when it applies the removal of the last voter.
     if (remaining.length === 0 && view.voters.length === 1) return new ErrMemberNotEnoughStarted();
@@ -203,6 +288,7 @@ export class Reconfiguration {
 
   #validatePromote(id: bigint): EtcdError | null {
     const { localId, raft, strict, view } = this.#options;
+    if (this.isPartOfReplacement(id)) return new ErrReplacementInProgress();
     const matches = new Map(raft.node.progress().map((member) => [member.id, member.match]));
     const match = matches.get(id);
     if (match === undefined) return new ErrMemberNotFound();

@@ -106,7 +106,7 @@ export class MemberCore implements RaftListener {
     this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, dependencies.logger);
     this.#firstElection = new FirstElection(dependencies);
     this.requests = requests;
-    this.cluster = new Cluster({ ...parts, ids }, { ...ready, joined });
+    this.cluster = new Cluster({ ...parts, ids }, { ...ready, joined }, log.batches);
     const { barriers, bids, leaderCalls, transfer, view } = this.cluster;
     this.tenants = new TenantSettings({ ...parts, view }, ready.tenants);
     const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;
@@ -223,8 +223,8 @@ export class MemberCore implements RaftListener {
   }
 
   #peerIds(): readonly bigint[] {
-    const { voters, learners } = this.raft.node.confState;
-    return [...voters, ...learners].filter((id) => id !== this.#dependencies.identity.memberId);
+    const { voters, learners, learnersNext } = this.raft.node.confState;
+    return [...voters, ...learners, ...learnersNext].filter((id) => id !== this.#dependencies.identity.memberId);
   }
 
   /** Handles Raft messages from peers. They share one WAL write and one write to each peer. */
@@ -308,8 +308,8 @@ export class MemberCore implements RaftListener {
   #campaignIfSoleVoter(): void {
     const { node } = this.raft;
     if (node.leader !== none || node.role !== "follower" || this.#isQuarantined) return;
-    const { voters } = node.confState;
-    if (voters.length !== 1 || voters[0] !== this.#dependencies.identity.memberId) return;
+    const { voters, votersOutgoing } = node.confState;
+    if (voters.length + votersOutgoing.length !== 1 || voters[0] !== this.#dependencies.identity.memberId) return;
     node.campaign();
     this.raft.pump();
   }
@@ -416,7 +416,8 @@ export class MemberCore implements RaftListener {
   onApplyEvent(event: ApplyEvent): void {
     switch (event.type) {
       case "confChange":
-        this.#verifyConfChange(event);
+      case "jointChange":
+        if (event.type === "confChange") this.#verifyConfChange(event);
         this.raft.confChangeApplied(event.index, event.confState);
         this.cluster.applied(event);
         this.cluster.entriesApplied();

@@ -5,9 +5,9 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
-import { copyPrivately, syncPath, writeChunks } from "../../platform/base/index.js";
+import { copyPrivately, EntryType, syncPath, writeChunks } from "../../platform/base/index.js";
 import { runToCompletion } from "../../storage/bolt/index.js";
-import { parseConfState } from "../../state/membership/index.js";
+import { parseConfState, parseMember } from "../../state/membership/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import { encodeRaftSnapshot, encodeSnapFile, type SnapshotMark } from "../../proto/index.js";
 import { checkEnvironment, environmentFileProblem, PinnedReader } from "../../storage/backend/index.js";
@@ -44,6 +44,9 @@ export async function stageForEtcd(
   verifyWalMatchesBackend(from, log, { consistentIndex: mark.index, term: mark.term });
   if (state.hasTenants && log.lastIndex > mark.index) throw new RestoreError(unappliedTenantEntries);
   log.snapshotMark(mark);
+  const isReplacing = state.members.some((row) => parseMember(row).replacedBy !== undefined);
+  if (isReplacing || log.batches.some(({ types }) => types.includes(EntryType.ConfChangeV2)))
+    throw new RestoreError(unfinishedReplacement);
   const hardState = hardStateOf(log);
   writeSnapshotFile(snapDir, state);
   writeEtcdLog(walDir, { ...identity, mark, hardState, batches: log.batches });
@@ -67,6 +70,10 @@ export async function stageForEtcd(
 const unappliedTenantEntries =
   "the WAL has entries that the database has not applied, and tenant settings decide their outcome: start the member " +
   "and stop it with SIGTERM, or delete the settings first";
+
+const unfinishedReplacement =
+  "a member is being replaced, which etcd cannot continue: start this member, wait until `etcdctl member list` shows " +
+  "no replacement, and stop it with SIGTERM";
 
 /**
  * Returns the HardState for etcd's WAL. A commit index change alone is written lazily, so the database may be ahead of

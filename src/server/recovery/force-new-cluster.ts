@@ -7,7 +7,7 @@
  * --force-new-cluster-keep-wal is set. Thread: main, at startup.
  */
 import { EntryType, type EntryBatch, type Logger } from "../../platform/base/index.js";
-import { applyConfChange, formatPromoteContext } from "../../state/membership/index.js";
+import { applyConfChange, applyJointChange, formatPromoteContext } from "../../state/membership/index.js";
 import { ConfChangeType, decodeRaftConfChange, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
 import { confChangeEntries, type ReplayedLog } from "../bootstrap/bootstrap.js";
@@ -17,7 +17,8 @@ const discardHint =
   "the cluster may have acknowledged some of them; to keep them, start from a copy of the data directory " +
   "made before this start, with --force-new-cluster-keep-wal";
 
-const isMember = ({ voters, learners }: ConfState, id: bigint): boolean => voters.includes(id) || learners.includes(id);
+const isMember = ({ voters, votersOutgoing, learners }: ConfState, id: bigint): boolean =>
+  [...voters, ...votersOutgoing, ...learners].includes(id);
 
 interface ForceOptions {
   readonly localId: bigint;
@@ -44,7 +45,7 @@ export function forceNewCluster(
     );
   }
   const members = confStateAt(log, committed, { confState: confState ?? log.mark.confState, index: consistentIndex });
-  const isSoleVoter = members.voters.length === 1 && members.voters[0] === localId;
+  const isSoleVoter = members.voters.length + members.votersOutgoing.length === 1 && members.voters[0] === localId;
   const kept = keepsWal || isSoleVoter ? log.lastIndex : committed;
   const keptMembers = confStateAt(log, kept, { confState: members, index: committed });
   if (!isSoleVoter && isMember(members, localId) && !isMember(keptMembers, localId)) {
@@ -74,6 +75,8 @@ function confStateAt(
   for (const batch of log.batches) {
     for (let i = Math.max(0, from.index + 1 - batch.firstIndex); i < batch.count; i++) {
       if (batch.firstIndex + i > committed) return confState;
+      if (batch.types[i] === EntryType.ConfChangeV2)
+        confState = applyJointChange(confState, batch.dataOf(batch.firstIndex + i));
       if (batch.types[i] !== EntryType.ConfChange) continue;
       const { type = 0, nodeId = 0n } = decodeRaftConfChange(
         batch.bytes,
@@ -87,7 +90,9 @@ function confStateAt(
 }
 
 function changesForSingleMember(members: ConfState, localId: bigint): readonly Uint8Array[] {
-  const { voters, learners } = members;
+  const { voters, votersOutgoing, learners } = members;
+  const leave = new Uint8Array(0);
+  if (votersOutgoing.length > 0) return [leave, ...changesForSingleMember(applyJointChange(members, leave), localId)];
   if (!isMember(members, localId)) {
     throw new DataDirError(
       "this member was removed from its cluster, and its ID cannot be reused: restore a snapshot of its database " +

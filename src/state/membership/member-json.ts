@@ -11,6 +11,8 @@ import type { ConfState } from "../../proto/index.js";
 export interface ConfChangeContext {
   readonly member: Member;
   readonly isPromote: boolean;
+  /** The voter that the added learner is to replace. An etcd-ts extension, which etcd ignores. */
+  readonly replaces?: bigint;
 }
 
 /** Thrown when membership JSON from a peer or from disk is malformed. */
@@ -72,6 +74,7 @@ function memberOf(fields: Record<string, unknown>): Member {
     peerURLs: asStrings(fields["peerURLs"]),
     clientURLs: asStrings(fields["clientURLs"]),
     isLearner: fields["isLearner"] === true,
+    ...("replacedBy" in fields && { replacedBy: asId(fields["replacedBy"]) }),
   };
 }
 
@@ -90,7 +93,8 @@ export function parseMembers(bytes: Uint8Array): Member[] {
 /** Parses a ConfChange's context. */
 export function parseConfChangeContext(bytes: Uint8Array): ConfChangeContext {
   const fields = asObject(parseIntegersAsText(bytes));
-  return { member: memberOf(fields), isPromote: fields["isPromote"] === true };
+  const replaces = "replaces" in fields && { replaces: asId(fields["replaces"]) };
+  return { member: memberOf(fields), isPromote: fields["isPromote"] === true, ...replaces };
 }
 
 const escapes: Readonly<Record<string, string>> = {
@@ -136,9 +140,17 @@ export function formatAttributes(member: Member): string {
  * bootstrap) or updates its URLs.
  */
 export function formatMember(member: Member): Uint8Array {
-  return encoder.encode(
-    `{${[`"id":${member.id}`, ...raftAttributeFields(member), ...attributeFields(member)].join(",")}}`,
-  );
+  return formatMemberWith(member, member.replacedBy === undefined ? [] : [`"replacedBy":${member.replacedBy}`]);
+}
+
+/** Encodes the context of a ConfChange that adds `learner` in order to replace the voter `oldId`. */
+export function formatReplaceContext(learner: Member, oldId: bigint): Uint8Array {
+  return formatMemberWith(learner, [`"replaces":${oldId}`]);
+}
+
+function formatMemberWith(member: Member, extensions: readonly string[]): Uint8Array {
+  const fields = [`"id":${member.id}`, ...raftAttributeFields(member), ...attributeFields(member), ...extensions];
+  return encoder.encode(`{${fields.join(",")}}`);
 }
 
 /** Encodes a list of members as a JSON array. */

@@ -12,6 +12,8 @@ export interface Member {
   readonly peerURLs: readonly string[];
   readonly clientURLs: readonly string[];
   readonly isLearner: boolean;
+  /** The member that is replacing this one (see replacement.ts). An etcd-ts extension. */
+  readonly replacedBy?: bigint;
 }
 
 function firstUint64(digest: Buffer): bigint {

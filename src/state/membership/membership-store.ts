@@ -6,9 +6,10 @@
  */
 import { assert, type Logger } from "../../platform/base/index.js";
 import { Bucket, clusterVersionKey, metaKey, type Backend } from "../../storage/backend/index.js";
-import { applyConfChange } from "./conf-state.js";
+import { applyConfChange, applyJointChange } from "./conf-state.js";
 import { formatConfState, formatMember, parseConfState, parseMember } from "./member-json.js";
 import { memberIdText, type Member } from "./member.js";
+import { replacementOf } from "./replacement.js";
 import { validateConfChange, type ConfChange, type Membership } from "./rules.js";
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";
@@ -138,6 +139,7 @@ export class MembershipStore implements Membership {
       return error;
     }
     this.#confState = applyConfChange(this.#confState ?? emptyConfState, change.type, change.nodeId);
+    this.#trackReplacement(change);
     switch (change.type) {
       case ConfChangeType.AddNode:
       case ConfChangeType.AddLearnerNode:
@@ -151,6 +153,39 @@ export class MembershipStore implements Membership {
         break;
     }
     return null;
+  }
+
+  /** Applies a ConfChangeV2. The caller must store the new `confState` with the entry. */
+  applyJoint(data: Uint8Array): void {
+    const { learners } = (this.#confState = applyJointChange(this.#confState ?? emptyConfState, data));
+    for (const member of this.sortedMembers()) {
+      const isLearner = learners.includes(member.id);
+      if (isLearner === member.isLearner) continue;
+      this.#save({ ...member, isLearner });
+      const message = isLearner ? "demoted a member that is being replaced" : "promoted a replacing member";
+      this.#options.logger.info(message, { ...this.#logFields(), "member-id": memberIdText(member.id) });
+    }
+  }
+
+  /**
+   * Starts or abandons a replacement, as a side effect of a valid change. A replacement never causes a change to be
+   * rejected here, because an etcd member would accept it.
+   */
+  #trackReplacement({ type, nodeId, context }: ConfChange): void {
+    const current = replacementOf(this.members);
+    if (current === null) {
+      const old = type === ConfChangeType.AddLearnerNode ? this.members.get(context?.replaces ?? 0n) : undefined;
+      if (old?.isLearner === false) this.#save({ ...old, replacedBy: nodeId });
+      return;
+    }
+    // Once the old member is demoted, its removal goes ahead whatever happens to the new one.
+    const isAbandoned =
+      current.stage === "demoted"
+        ? nodeId === current.oldId && type === ConfChangeType.AddNode
+        : nodeId === current.newId && type !== ConfChangeType.UpdateNode;
+    if (!isAbandoned) return;
+    const { replacedBy: _, ...old } = this.members.get(current.oldId)!;
+    this.#save(old);
   }
 
   /** Returns the ConfState encoded as etcd stores it, or undefined in a new backend. */

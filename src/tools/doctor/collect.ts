@@ -47,7 +47,7 @@ interface Contact extends Pick<MemberState, "status" | "metrics"> {
 }
 
 /** A member and the endpoint that leads to it. */
-interface Located extends Contact, Pick<MemberState, "id" | "name" | "isLearner" | "ports"> {}
+interface Located extends Contact, Pick<MemberState, "id" | "name" | "isLearner" | "replacedBy" | "ports"> {}
 
 /** The highest commit index and revision in the first responses. The entries up to that index produce that revision. */
 interface Position {
@@ -156,13 +156,13 @@ class Collector {
 
   /** Finds an endpoint of the member. An advertised URL such as localhost may lead to another member from here. */
   async #locate(member: MemberListResponse["members"][number], given: Promise<readonly Contact[]>): Promise<Located> {
-    const { ID: id, name, isLearner, clientURLs, peerURLs } = member;
+    const { ID: id, name, isLearner, replacedBy, clientURLs, peerURLs } = member;
     const [advertised, others, ports] = await Promise.all([
       Promise.all(clientURLs.map((url) => this.#contact(url))),
       given,
       this.#ports(clientURLs, name === "" ? [] : peerURLs),
     ]);
-    const identity = { id, name: name || id.toString(16), isLearner, ports };
+    const identity = { id, name: name || id.toString(16), isLearner, ports, ...(replacedBy !== 0n && { replacedBy }) };
     const found = [...advertised, ...others].find((contact) => idOf(contact) === id);
     if (found !== undefined) return { ...identity, ...found };
     const [first] = advertised;

@@ -39,6 +39,8 @@ export interface MemberState {
   /** The member's name, or else its ID or endpoint. */
   readonly name: string;
   readonly isLearner: boolean;
+  /** The member that is replacing this one. */
+  readonly replacedBy?: bigint;
   /** The endpoint that responded, or else the first that was tried. Empty for a member that has published no client URL. */
   readonly endpoint: string;
   readonly status: Observed<StatusResponse>;

@@ -1,4 +1,4 @@
-/** etcdctl member: add, remove, update, list, promote, drain and undrain. */
+/** etcdctl member: add, replace, remove, update, list, promote, drain and undrain. */
 import { goJsonString, quoteText } from "../../platform/base/index.js";
 import {
   badArguments,
@@ -20,6 +20,7 @@ import type { Member, ResponseHeader } from "../../proto/index.js";
 import { formatted, type Display, type Formatted, type MessageFormatters, type Table } from "./display.js";
 import { consistencyFlag, isSerializable } from "./get.js";
 import { changeDrain } from "./member-drain.js";
+import { Join } from "./member-join.js";
 import { orFail, Session } from "./session.js";
 
 const peerUrlsFlag = stringFlag("URLs at which its peers reach the member, separated by commas. Required");
@@ -64,7 +65,7 @@ function hexJson({ header, member, members }: MembershipResponse): string {
   return `{"header":${head},${added}"members":[${members.map(hexMember).join(",")}]}\n`;
 }
 
-function hexMember({ ID, name, peerURLs, clientURLs, isLearner }: Member): string {
+function hexMember({ ID, name, peerURLs, clientURLs, isLearner, replacedBy }: Member): string {
   const list = (urls: readonly string[]): string => `[${urls.map(goJsonString).join(",")}]`;
   const fields = [
     `"ID":"${ID.toString(16)}"`,
@@ -72,12 +73,17 @@ function hexMember({ ID, name, peerURLs, clientURLs, isLearner }: Member): strin
     ...(peerURLs.length === 0 ? [] : [`"peerURLs":${list(peerURLs)}`]),
     ...(clientURLs.length === 0 ? [] : [`"clientURLs":${list(clientURLs)}`]),
     ...(isLearner ? ['"isLearner":true'] : []),
+    ...(replacedBy === 0n ? [] : [`"replacedBy":"${replacedBy.toString(16)}"`]),
   ];
   return `{${fields.join(",")}}`;
 }
 
 /** Formats an ID like Go's %16x, padded on the left with spaces. */
 const padded = (id: bigint): string => id.toString(16).padStart(16);
+
+const promoteFlags = {
+  promote: boolFlag("With --learner: wait until the member has started and caught up, and then promote it"),
+};
 
 const memberAddCommand = command({
   use: "add <name>",
@@ -92,6 +98,7 @@ A voting member counts toward the quorum at once, even before it runs. It is saf
     "peer-urls": peerUrlsFlag,
     learner: boolFlag("Add a learner, which replicates but does not count toward the quorum until it is promoted"),
   },
+  extensionFlags: promoteFlags,
   run: async (invocation) => {
     const [name] = invocation.args;
     if (name === undefined) throw badArguments("member name not provided");
@@ -101,25 +108,72 @@ A voting member counts toward the quorum at once, even before it runs. It is saf
       throw badArguments(`too many arguments${hint}`);
     }
     const peerURLs = peerUrlsOf(invocation.flags["peer-urls"]);
+    const { learner } = invocation.flags;
+    const { promote } = invocation.flagSet.values(promoteFlags);
+    if (promote && !learner) throw badArguments("--promote requires --learner");
     const session = await Session.of(invocation);
-    const { display } = session;
-    const request = { peerURLs, isLearner: invocation.flags.learner };
-    const result = await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), request));
+    const join = promote ? await Join.of(session) : null;
+    const result = await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: learner }));
+    showAdded(session.display, result, name, invocation.flags["peer-urls"]);
+    if (join === null) return;
     const { header, member } = result.response;
-    const role = member?.isLearner === true ? " as learner " : " ";
-    display.show({
-      simple: () => `Member ${padded(member?.ID ?? 0n)} added${role}to cluster ${padded(header?.clusterId ?? 0n)}\n`,
-      ...memberFormatters(display, result),
-    });
-    if (display.format === "simple") print(newMemberSettings(result.response, name, invocation.flags["peer-urls"]));
+    await join.promote(member!.ID);
+    if (session.display.format === "simple")
+      print(`\nMember ${padded(member!.ID)} promoted in cluster ${padded(header!.clusterId)}\n`);
   },
 });
 
+const memberReplaceCommand = command({
+  use: "replace <member ID>",
+  short: "Exchanges a voter for a new member, without weakening the quorum",
+  long: `Exchanges a voter for a new member, without weakening the quorum.
+
+Prints the variables with which to start the new member, and waits until it has taken the place of the old one. If the
+command is interrupted, repeat it. To abandon the replacement, remove the new member while it is a learner.`,
+  examples: {
+    "Move a member to another host":
+      "etcdctl member replace 228e68954c87727d --name n4 --peer-urls http://10.0.0.4:2380",
+  },
+  isExtension: true,
+  flags: {
+    "peer-urls": peerUrlsFlag,
+    name: stringFlag("Name of the new member in the printed variables. Default: the name of the old member"),
+  },
+  run: async (invocation) => {
+    const { args, flags } = invocation;
+    const oldId = memberIdArgument(args);
+    const peerURLs = peerUrlsOf(flags["peer-urls"]);
+    const session = await Session.of(invocation);
+    const join = await Join.of(session);
+    const result = await join.startReplacement(oldId, peerURLs);
+    const { header, member, members } = result.response;
+    const newId = member!.ID;
+    const name = member!.name || flags.name || join.members.find(({ ID }) => ID === oldId)?.name || newId.toString(16);
+    const isSimple = session.display.format === "simple";
+    if (member!.isLearner || !isSimple) showAdded(session.display, result, name, flags["peer-urls"]);
+    if (members.some(({ ID }) => ID === oldId)) await join.awaitSwap({ oldId, newId });
+    else await join.promote(newId);
+    if (isSimple)
+      print(`\nMember ${padded(oldId)} replaced by ${padded(newId)} in cluster ${padded(header!.clusterId)}\n`);
+  },
+});
+
+function showAdded(display: Display, result: Formatted<MemberAddResponse>, name: string, peerUrls: string): void {
+  const { header, member } = result.response;
+  const role = member?.isLearner === true ? " as learner " : " ";
+  display.show({
+    simple: () => `Member ${padded(member?.ID ?? 0n)} added${role}to cluster ${padded(header?.clusterId ?? 0n)}\n`,
+    ...memberFormatters(display, result),
+  });
+  if (display.format === "simple") print(newMemberSettings(result.response, name, peerUrls));
+}
+
 /** Returns the environment variables with which to start the new member. */
 function newMemberSettings({ member, members }: MemberAddResponse, name: string, peerUrls: string): string {
-  const cluster = members.flatMap((one) =>
-    one.peerURLs.map((url) => `${one.ID === member?.ID ? name : one.name}=${url}`),
-  );
+  // URLs with the same name would count as one member's. A joining member identifies its peers by their URLs.
+  const nameOf = (one: Member): string =>
+    one.ID === member?.ID ? name : one.replacedBy !== 0n && one.name === name ? `${name}-old` : one.name;
+  const cluster = members.flatMap((one) => one.peerURLs.map((url) => `${nameOf(one)}=${url}`));
   return (
     `\nETCD_NAME=${quoteText(name)}\nETCD_INITIAL_CLUSTER=${quoteText(cluster.join(","))}\n` +
     `ETCD_INITIAL_ADVERTISE_PEER_URLS=${quoteText(peerUrls)}\nETCD_INITIAL_CLUSTER_STATE="existing"\n`
@@ -202,27 +256,35 @@ const memberUndrainCommand = command({
   },
 });
 
+function statusOf({ ID, name, replacedBy }: Member, members: readonly Member[]): string {
+  const status = name === "" ? "unstarted" : "started";
+  if (replacedBy !== 0n) return `${status} (being replaced)`;
+  const old = members.find((other) => other.replacedBy === ID && ID !== 0n);
+  return old === undefined ? status : `${status} (replacing ${old.ID.toString(16)})`;
+}
+
 function memberTable(members: readonly Member[]): Table {
   return {
     titles: ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
-    rows: members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => [
-      ID.toString(16),
-      name === "" ? "unstarted" : "started",
-      name,
-      peerURLs.join(","),
-      clientURLs.join(","),
-      String(isLearner),
+    rows: members.map((member) => [
+      member.ID.toString(16),
+      statusOf(member, members),
+      member.name,
+      member.peerURLs.join(","),
+      member.clientURLs.join(","),
+      String(member.isLearner),
     ]),
   };
 }
 
 function memberFieldLines(display: Display, { header, members }: MembershipResponse): string {
-  const blocks = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => {
+  const blocks = members.map(({ ID, name, peerURLs, clientURLs, isLearner, replacedBy }) => {
+    const replaced = replacedBy === 0n ? "" : `"ReplacedBy" : ${display.memberId(replacedBy)}\n`;
     const urls = [
       ...peerURLs.map((url) => `"PeerURL" : ${quoteText(url)}\n`),
       ...clientURLs.map((url) => `"ClientURL" : ${quoteText(url)}\n`),
     ];
-    return `"ID" : ${display.memberId(ID)}\n"Name" : ${quoteText(name)}\n${urls.join("")}"IsLearner" : ${isLearner}\n\n`;
+    return `"ID" : ${display.memberId(ID)}\n"Name" : ${quoteText(name)}\n${urls.join("")}"IsLearner" : ${isLearner}\n${replaced}\n`;
   });
   return display.header(header) + blocks.join("");
 }
@@ -264,6 +326,7 @@ export const memberCommand = command({
     memberUpdateCommand,
     memberListCommand,
     memberPromoteCommand,
+    memberReplaceCommand,
     memberDrainCommand,
     memberUndrainCommand,
   ],

@@ -3,7 +3,9 @@ import { blocksOf, hosts, type Host } from "./operator.js";
 
 const section = (heading: string): Promise<readonly string[]> => blocksOf("operation.md", "sh", heading);
 const [variables = ""] = await section("Membership changes");
-export const [addLearner = "", startLearner = "", promoteLearner = ""] = await section("Add a member");
+export const [addAndPromote = "", startLearner = "", promoteLearner = ""] = await section("Add a member");
+/** The first step as it is done with etcd's etcdctl. */
+export const addLearner = addAndPromote.replace(" --promote", "");
 export const [removeMember = ""] = await section("Remove a member");
 export const [updateMember = ""] = await section("Change a member's address");
 

@@ -32,8 +32,11 @@ export async function blocksOf(
   );
 }
 
+/** One of the first hosts, or a spare one. */
+export type Machine = Host | 4;
+
 export class Operator {
-  readonly serving = new Map<Host, Member>();
+  readonly serving = new Map<Machine, Member>();
   readonly #rootDir: string;
   readonly #toolsDir: string;
 
@@ -44,7 +47,7 @@ export class Operator {
   }
 
   /** Rewrites the addresses and paths in text from a page for the given host. */
-  #onHost(host: Host, text: string): string {
+  #onHost(host: Machine, text: string): string {
     return text
       .replaceAll("127.0.0.1", `${net}.${100 + host}`)
       .replaceAll("10.0.0.", `${net}.`)
@@ -52,7 +55,7 @@ export class Operator {
   }
 
   /** Runs shell commands on a host and returns their output. */
-  async runCommands(host: Host, ...commands: readonly string[]): Promise<string> {
+  async runCommands(host: Machine, ...commands: readonly string[]): Promise<string> {
     const script = `set -e\n${commands.map((command) => this.#onHost(host, command)).join("\n")}`;
     const PATH = `${this.#toolsDir}:${process.env["PATH"]}`;
     const { stdout } = await run("bash", ["--norc", "-c", script], { env: { ...programEnv, PATH } });
@@ -60,7 +63,7 @@ export class Operator {
   }
 
   /** Runs the commands, and retries as long as the cluster reports that it is unhealthy or has no leader. */
-  async runWithRetry(host: Host, ...commands: readonly string[]): Promise<void> {
+  async runWithRetry(host: Machine, ...commands: readonly string[]): Promise<void> {
     const isDone = (): Promise<boolean> =>
       this.runCommands(host, ...commands).then(
         () => true,
@@ -72,12 +75,12 @@ export class Operator {
     await until(isDone, "the cluster is healthy");
   }
 
-  async write(host: Host, path: string, text: string): Promise<void> {
+  async write(host: Machine, path: string, text: string): Promise<void> {
     await writeFile(this.#onHost(host, path), this.#onHost(host, text));
   }
 
   /** Runs commands of which the last starts a member. `server` replaces the command `etcd` in them. */
-  async serve(host: Host, server: string, ...commands: readonly string[]): Promise<void> {
+  async serve(host: Machine, server: string, ...commands: readonly string[]): Promise<void> {
     const typed = commands.map((command) => this.#onHost(host, command)).join("\n");
     const script = typed.replace(/^etcd(?=\s)/m, `exec ${server}`);
     const options = { command: ["bash", "--norc", "-c", script], dataDir: "", clientPort: 2379, peerPort: 2380 };

@@ -11,10 +11,9 @@ import {
   hasStrace,
   previousEtcdVersion,
 } from "../../support/index.js";
+import { hexId, ReplaceCommand, spareMember } from "../cluster/replace-command.js";
 import { runProgram } from "../pair.js";
 import { flagsIn, Incident, type Scenario } from "./incident.js";
-
-const hexId = async (member: ClusterMember): Promise<string> => BigInt(await member.id()).toString(16);
 
 /** Adds a learner, and promotes it as the next run of doctor advises. */
 async function grow(it: Incident, fix: string): Promise<void> {
@@ -112,6 +111,18 @@ export const consensusScenarios: readonly Scenario[] = [
       await it.cure({ "no-redundancy": /2 voters/ }, (fix) => grow(it, fix));
       await it.cluster.add([it.programs.etcd]);
       await it.cure({ "even-voters": /4 voters/ }, (fix) => grow(it, fix));
+    },
+  },
+  {
+    name: "a replacement whose new member never starts",
+    cures: ["replacement-in-progress"],
+    isExtension: true,
+    isQuick: true,
+    async run(it) {
+      const [old] = await it.start(1);
+      const command = new ReplaceCommand(it.cluster, await hexId(old), await spareMember(it.cluster));
+      await command.settings();
+      await it.cure({ "replacement-in-progress": /still a learner/ }, (fix) => it.paste(fix));
     },
   },
   {

@@ -39,6 +39,7 @@ export const findingIds = [
   "prefix-contained",
   "quorum-needs-full-member",
   "recent-deletion",
+  "replacement-in-progress",
   "revision-mismatch",
   "slow-disk",
   "slow-network",

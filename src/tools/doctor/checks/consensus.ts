@@ -266,6 +266,9 @@ export const failureTolerance: Check = (state, notes) => {
       fix: "Check the network between the peer URLs, and do not stop a healthy voter until all voters have a leader.",
     });
   }
+  const replaced = members.find(({ replacedBy }) => replacedBy !== undefined);
+  // The number of voters is about to change, so advice on it would mislead.
+  if (replaced !== undefined) return reportReplacement(members, replaced, notes);
   const learner = members.find(({ isLearner }) => isLearner);
   const fix =
     learner === undefined
@@ -285,6 +288,20 @@ export const failureTolerance: Check = (state, notes) => {
     notes.report({ id: "even-voters", severity: "info", summary, evidence: [tally], fix });
   }
 };
+
+function reportReplacement(members: readonly MemberState[], old: MemberState, notes: Notes): void {
+  const newId = old.replacedBy!.toString(16);
+  const isCatchingUp = members.find(({ id }) => id === old.replacedBy)?.isLearner === true;
+  notes.report({
+    id: "replacement-in-progress",
+    severity: "info",
+    summary: `${old.name} is being replaced by member ${newId}`,
+    evidence: [isCatchingUp ? "the new member is still a learner" : "the new member is a voter"],
+    fix: isCatchingUp
+      ? `Start the new member: the cluster completes the replacement once it has caught up. To abandon it instead, run \`etcdctl member remove ${newId}\`.`
+      : "Keep both members running: the cluster completes the replacement as soon as the old and the new voters each have a quorum.",
+  });
+}
 
 export const lag: Check = (state, notes) => {
   const behind = notes

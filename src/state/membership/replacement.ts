@@ -1,0 +1,22 @@
+/**
+ * Derives the state of a replacement from the members. The old member's row names the new one from the entry that adds
+ * the new member to the one that removes the old member. There is at most one replacement at a time. Pure.
+ */
+import type { Member } from "./member.js";
+
+export interface Replacement {
+  readonly oldId: bigint;
+  readonly newId: bigint;
+  /** The new member is a learner; both members vote, in a joint configuration; the old member is a learner. */
+  readonly stage: "catchingUp" | "joint" | "demoted";
+}
+
+/** Returns the replacement in progress, or null. */
+export function replacementOf(members: ReadonlyMap<bigint, Member>): Replacement | null {
+  for (const { id: oldId, replacedBy: newId, isLearner } of members.values()) {
+    if (newId === undefined) continue;
+    const stage = isLearner ? "demoted" : members.get(newId)?.isLearner === false ? "joint" : "catchingUp";
+    return { oldId, newId, stage };
+  }
+  return null;
+}

@@ -1,0 +1,167 @@
+/**
+ * Follows a new member until it is a voter, for `member replace` and `member add --promote`. The commands keep no state
+ * of their own, and outlast the failure of any member, so they wait without a limit unless --command-timeout is given.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { clientText, EtcdClient } from "../../client/index.js";
+import {
+  ErrLearnerNotReady,
+  ErrMemberNotFound,
+  ErrMemberNotLearner,
+  ErrNotSupportedForLearner,
+  ErrProposalDropped,
+  EtcdError,
+  GrpcCode,
+} from "../../proto/errors/index.js";
+import { clusterRpc, maintenanceRpc, replacementRpc } from "../../proto/index.js";
+import type { Member, MemberAddResponse, MemberListResponse } from "../../proto/index.js";
+import { CommandError, ExitCode, printError } from "../cli/index.js";
+import { formatted, type Formatted } from "./display.js";
+import { orFail, type Session } from "./session.js";
+
+const pollMs = 250;
+const attemptMs = 5000;
+/** Timeout of the calls that only measure progress. */
+const statusMs = 1000;
+
+const manualProcedure =
+  "Replace it in separate steps: `member add --learner --promote`, then `member remove` (docs/operation.md)";
+
+const failure = (text: string): CommandError => new CommandError(ExitCode.Error, text);
+
+/** Returns whether a later attempt, possibly at another member, can succeed. */
+const isTransient = (error: unknown): boolean =>
+  error instanceof EtcdError &&
+  (error.code === GrpcCode.Unavailable ||
+    error.code === GrpcCode.DeadlineExceeded ||
+    [ErrNotSupportedForLearner, ErrProposalDropped].some(({ message }) => message === error.message));
+
+export class Join {
+  readonly #session: Session;
+  readonly #client: EtcdClient;
+  readonly #clusterId: bigint;
+  /** The members when the command started. */
+  readonly members: readonly Member[];
+  #reported = "";
+
+  private constructor(session: Session, client: EtcdClient, { header, members }: MemberListResponse) {
+    if (header === undefined) throw failure("the endpoint is a proxy that does not list the cluster's members");
+    this.#session = session;
+    this.#client = client;
+    this.#clusterId = header.clusterId;
+    this.members = members;
+  }
+
+  static async of(session: Session): Promise<Join> {
+    const client = await session.connect(session.endpoints, session.security, { onFailure: undefined });
+    const options = { deadline: session.deadline, needsLeader: true };
+    return new Join(session, client, await orFail(client.invoke(clusterRpc.MemberList, {}, options)));
+  }
+
+  /** Starts the replacement of member `ID`, or finds the one that an earlier command has started. */
+  startReplacement(ID: bigint, peerURLs: string[]): Promise<Formatted<MemberAddResponse>> {
+    // The old member cannot report the end of its own replacement, and may be the only endpoint.
+    const others = this.members.flatMap((member) => (member.ID === ID ? [] : member.clientURLs));
+    this.#client.endpoints = [...this.#session.endpoints, ...others];
+    if (this.#client.endpoints.length === 1 && !this.#isInPlace(ID, peerURLs))
+      throw failure("the only endpoint is the member to replace: add the new member's client URL to --endpoints");
+    return this.#repeat(async (deadline) => {
+      try {
+        return await this.#client.invoke(formatted(replacementRpc.Replace), { ID, peerURLs }, { deadline });
+      } catch (error) {
+        if (error instanceof EtcdError && error.code === GrpcCode.Unimplemented)
+          throw failure(`cannot replace the member in one step: ${clientText(error)}. ${manualProcedure}`);
+        if (!(error instanceof ErrMemberNotFound)) throw error;
+      }
+      if (!this.#isInPlace(ID, peerURLs))
+        throw failure(
+          `member ${ID.toString(16)} not found. If it has been removed, run \`member add --learner --promote\``,
+        );
+      // An earlier attempt has removed the old member, but not added the new one.
+      return this.#client.invoke(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: true }, { deadline });
+    });
+  }
+
+  /** Returns whether member `id` had one of these URLs when the command started. */
+  #isInPlace(id: bigint, urls: readonly string[]): boolean {
+    return this.members.some(({ ID, peerURLs }) => ID === id && peerURLs.some((url) => urls.includes(url)));
+  }
+
+  /** Promotes the learner `newId` once it has caught up. */
+  async promote(newId: bigint): Promise<void> {
+    await this.#repeat(async (deadline) => {
+      const { added } = await this.#list(newId, deadline);
+      if (!added.isLearner) return true;
+      await this.#reportProgress(added);
+      if (added.name === "") return null;
+      try {
+        return await this.#client.invoke(clusterRpc.MemberPromote, { ID: newId }, { deadline });
+      } catch (error) {
+        // In the second case, an earlier attempt has succeeded.
+        if (error instanceof ErrLearnerNotReady || error instanceof ErrMemberNotLearner) return null;
+        throw error;
+      }
+    });
+  }
+
+  /** Waits until the cluster has made `newId` a voter, and has removed `oldId`. */
+  async awaitSwap({ oldId, newId }: { readonly oldId: bigint; readonly newId: bigint }): Promise<void> {
+    await this.#repeat(async (deadline) => {
+      const { added, members } = await this.#list(newId, deadline);
+      const old = members.find(({ ID }) => ID === oldId);
+      if (old === undefined && !added.isLearner) return true;
+      if (old?.replacedBy !== newId)
+        throw failure("another membership change has ended the replacement; check `member list`");
+      if (added.isLearner) await this.#reportProgress(added);
+      return null;
+    });
+  }
+
+  async #list(newId: bigint, deadline: number): Promise<{ added: Member; members: readonly Member[] }> {
+    const { header, members } = await this.#client.invoke(clusterRpc.MemberList, { linearizable: true }, { deadline });
+    if (header?.clusterId !== this.#clusterId) throw failure("an endpoint belongs to another cluster");
+    const added = members.find(({ ID }) => ID === newId);
+    if (added === undefined) throw failure(`member ${newId.toString(16)} has been removed`);
+    return { added, members };
+  }
+
+  async #reportProgress({ ID, name, clientURLs }: Member): Promise<void> {
+    const member = `member ${ID.toString(16)}`;
+    if (name === "") return this.#report(`Waiting for ${member} to start`);
+    const { tls } = this.#session.security;
+    const learner = new EtcdClient({ endpoints: clientURLs, tls, token: this.#client.token });
+    const options = { deadline: performance.now() + statusMs };
+    // A member serves no calls until it has the database, and its client URLs may be unreachable from here.
+    const [own, cluster] = await Promise.all(
+      [learner, this.#client].map((client) => client.invoke(maintenanceRpc.Status, {}, options).catch(() => null)),
+    );
+    learner.close();
+    const isKnown = own?.header?.memberId === ID && cluster;
+    const progress = isKnown
+      ? `: applied ${own.raftAppliedIndex} of ${Math.max(own.raftIndex, cluster.raftIndex)} entries`
+      : "";
+    this.#report(`Waiting for ${member} to catch up${progress}`);
+  }
+
+  #report(text: string): void {
+    if (text !== this.#reported) printError(`${text}\n`);
+    this.#reported = text;
+  }
+
+  /** Repeats `attempt` while it returns null, or fails for a reason that can pass. */
+  async #repeat<T>(attempt: (deadline: number) => Promise<T | null>): Promise<T> {
+    const endMs = this.#session.isTimeoutGiven ? this.#session.deadline : Infinity;
+    while (performance.now() < endMs) {
+      try {
+        const result = await attempt(Math.min(endMs, performance.now() + attemptMs));
+        if (result !== null) return result;
+      } catch (error) {
+        if (!isTransient(error)) throw error instanceof EtcdError ? failure(clientText(error)) : error;
+        this.#report(`Retrying: ${clientText(error)}`);
+        this.#client.failOver();
+      }
+      await delay(pollMs);
+    }
+    throw failure("timed out before the change was complete; check `member list`");
+  }
+}
