@@ -55,7 +55,8 @@ const changesCluster = servedMethods.map(({ path }) => /\.Cluster\/(?!MemberList
 
 /** Returns true if this member is a learner that must reject the current call. */
 export function isRejectedAsLearner({ cluster: { view } }: MemberCore, record: CallBatchReader): boolean {
-  if (view.local?.isLearner !== true) return false;
+  // A member that a replacement has demoted still has clients, and clientv3 gives up a watch that a learner rejects.
+  if (view.local?.isLearner !== true || view.local.replacedBy !== undefined) return false;
   return view.isServingLearner ? changesCluster[record.method]! : !isServedByLearners(record);
 }
 
