@@ -15,10 +15,14 @@ interface Case {
   readonly others: readonly (string | null)[];
   /** The target version, if a downgrade is enabled. */
   readonly target?: string;
+  readonly isLeaderInDoubt?: boolean;
 }
 
 /** Returns what the first check proposes: a cluster version, the end of a downgrade, or nothing. */
-function firstProposal({ cluster, others, target }: Case, logger = silentLogger): string | null {
+function firstProposal(
+  { cluster, others, target, isLeaderInDoubt = false }: Case,
+  logger = silentLogger,
+): string | null {
   const members = others.map((_, i): Member => {
     return { id: BigInt(i + 2), name: "m", peerURLs: [], clientURLs: [], isLearner: false };
   });
@@ -37,6 +41,7 @@ function firstProposal({ cluster, others, target }: Case, logger = silentLogger)
     downgradeCheckMs: 5000,
     logger,
     raft: { isLeader: true },
+    pauses: { isLeaderInDoubt },
     requests: {
       proposeInternal: (field, message) => {
         if (field === 1300) proposed = decodeClusterVersionSetRequest(message).ver;
@@ -70,6 +75,11 @@ test("a downgrade lowers the cluster version by one minor version, and ends when
   assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6.0" }), null);
   assert.equal(firstProposal({ cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" }), null);
   assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0" }), "downgrade ends");
+});
+
+test("a leader that may have been replaced during a pause decides nothing", () => {
+  assert.equal(firstProposal({ cluster: null, others: [null], isLeaderInDoubt: true }), null);
+  assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0", isLeaderInDoubt: true }), null);
 });
 
 test("the cluster version does not rise to another major version", () => {

@@ -15,6 +15,7 @@ import {
 } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { encodeClusterVersionSetRequest, encodeDowngradeInfoSetRequest, RequestField } from "../../proto/index.js";
+import type { Pauses } from "../raft/pauses.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
@@ -38,6 +39,7 @@ interface ClusterVersionsOptions {
   readonly downgradeCheckMs: number;
   readonly logger: Logger;
   readonly raft: Pick<RaftLoop, "isLeader">;
+  readonly pauses: Pick<Pauses, "isLeaderInDoubt">;
   readonly requests: Pick<Requests, "proposeInternal">;
 }
 
@@ -95,6 +97,11 @@ export class ClusterVersions {
     this.#endCheck(this.#checkId);
   }
 
+  /** A proposal of a leader that has been replaced during a pause would be forwarded to its successor. */
+  get #mayDecide(): boolean {
+    return this.#options.raft.isLeader && !this.#options.pauses.isLeaderInDoubt;
+  }
+
   #endCheck(checkId: number): void {
     if (checkId === this.#checkId) this.#checkDeadlineMs = Number.NEGATIVE_INFINITY;
   }
@@ -123,8 +130,8 @@ export class ClusterVersions {
    */
   #decide(checkId: number, versions: Versions): void {
     if (checkId !== this.#checkId) return;
-    const { raft, logger, requests, view } = this.#options;
-    const next = raft.isLeader ? nextVersion(view, versions) : null;
+    const { logger, requests, view } = this.#options;
+    const next = this.#mayDecide ? nextVersion(view, versions) : null;
     if (next === null) return this.#endCheck(checkId);
     if (next === "invalid downgrade") {
       this.#endCheck(checkId);
@@ -143,9 +150,9 @@ export class ClusterVersions {
 
   /** Ends the downgrade once all members run its target version. */
   #endDowngrade(versions: Versions): void {
-    const { raft, localId, logger, requests, view } = this.#options;
+    const { localId, logger, requests, view } = this.#options;
     const target = parseVersion(view.downgrade.targetVersion);
-    if (!raft.isLeader || versions === null || target === undefined || !view.downgrade.enabled) return;
+    if (!this.#mayDecide || versions === null || target === undefined || !view.downgrade.enabled) return;
     if (versions.some((version) => compareMajorMinor(version, target) !== 0)) return;
     logger.info("the cluster has been downgraded", {
       "local-member-id": memberIdText(localId),

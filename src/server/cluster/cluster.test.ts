@@ -52,6 +52,7 @@ class Harness {
         nowMs: () => this.now,
         wallMs: () => this.now,
         raft,
+        pauses: { isLeaderInDoubt: false },
         requests: { flush: () => {}, readLinearizable: () => {} } as unknown as Requests,
         removed: () => void this.removals++,
       },

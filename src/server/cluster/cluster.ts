@@ -28,6 +28,7 @@ import { LeaderTransfer } from "./leader-transfer.js";
 import { Reconfiguration } from "./reconfiguration.js";
 import { Bids } from "../priority/bids.js";
 import { Replacer } from "./replacer.js";
+import type { Pauses } from "../raft/pauses.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { TimeoutErrorSource } from "../requests/proposals.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
@@ -41,6 +42,7 @@ interface ClusterOptions {
   readonly logger: Logger;
   readonly network: PeerNetwork;
   readonly raft: RaftLoop;
+  readonly pauses: Pick<Pauses, "isLeaderInDoubt">;
   readonly requests: Requests;
   readonly ids: RequestIdGenerator;
   readonly nowMs: () => number;

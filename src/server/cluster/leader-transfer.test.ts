@@ -5,12 +5,14 @@ import { silentLogger } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
 import type { MemberProgress } from "../../raft/index.js";
 import { ClusterView } from "./cluster-view.js";
+import { FakePeers } from "./fake-peers.test-support.js";
 import { LeaderTransfer } from "./leader-transfer.js";
 
 class Harness {
   now = 0;
   lead = 1n;
   steppedDown = 0;
+  drained = 0n;
   readonly transfers: bigint[] = [];
   readonly active = new Map<bigint, number>();
   readonly priorities = new Map<bigint, number>();
@@ -37,11 +39,17 @@ class Harness {
       transferLeadership: (to: bigint) => void this.transfers.push(to),
       stepDown: () => void this.steppedDown++,
     };
+    const peers = new FakePeers(({ peer, respond }) =>
+      respond({ value: peer.id === this.drained ? "withdrawn" : "healthy" }),
+    );
     this.subject = new LeaderTransfer({
       localId: 1n,
       view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
       bids: { priorityOf: (id) => this.priorities.get(id) ?? 0 },
-      network: { activeSince: (id) => this.active.get(id) ?? null },
+      network: {
+        activeSince: (id) => this.active.get(id) ?? null,
+        sendRequest: (...args) => peers.sendRequest(...args),
+      },
       electionMs: 1000,
       timeoutMs: 7000,
       nowMs: () => this.now,
@@ -163,5 +171,7 @@ test("a leader that shuts down prefers the connected voter with the highest prio
   harness.active.set(2n, 100).set(3n, 200);
   harness.priorities.set(3n, 1).set(4n, 2);
   harness.subject.transferBeforeShutdown(() => {});
-  assert.deepEqual(harness.transfers, [3n]);
+  harness.drained = 3n;
+  harness.subject.transferBeforeShutdown(() => {});
+  assert.deepEqual(harness.transfers, [3n, 2n]);
 });

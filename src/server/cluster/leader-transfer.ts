@@ -19,7 +19,7 @@ import {
   ErrUnhealthy,
   type EtcdError,
 } from "../../proto/errors/index.js";
-import { memberIdText, quorumOf } from "../../state/membership/index.js";
+import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { MemberProgress, RaftNode } from "../../raft/index.js";
 import type { Bids } from "../priority/bids.js";
@@ -38,7 +38,7 @@ interface LeaderTransferOptions {
   readonly localId: bigint;
   readonly view: ClusterView;
   readonly bids: Pick<Bids, "priorityOf">;
-  readonly network: Pick<PeerNetwork, "activeSince">;
+  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest">;
   readonly electionMs: number;
   /** How long a leader that is shutting down waits for a successor. */
   readonly timeoutMs: number;
@@ -105,7 +105,7 @@ export class LeaderTransfer {
   }
 
   /**
-   * Hands leadership to the voter with the highest priority, and among those to the one whose connection is the oldest.
+   * Hands leadership to the healthy voter with the highest priority, or else to the one whose connection is the oldest.
    * Calls `done` once the shutdown may continue.
    */
   transferBeforeShutdown(done: (error: EtcdError | null) => void): void {
@@ -119,14 +119,28 @@ export class LeaderTransfer {
       );
       return done(null);
     }
-    const [successor] = view.voters
-      .map(({ id }) => ({ id, sinceMs: network.activeSince(id) }))
+    const candidates = view.voters
+      .map((voter) => ({ ...voter, sinceMs: network.activeSince(voter.id) }))
       .filter(({ id, sinceMs }) => id !== localId && sinceMs !== null)
       .sort((a, b) => bids.priorityOf(b.id) - bids.priorityOf(a.id) || a.sinceMs! - b.sinceMs!);
-    if (successor === undefined) return done(new ErrUnhealthy());
-    this.#startTransfer(successor.id, nowMs() + timeoutMs, (error) => {
-      if (error === null) this.#linger = { ticks: lingerTicks, done: () => done(null) };
-      else done(error);
+    if (candidates.length === 0) return done(new ErrUnhealthy());
+    const deadlineMs = nowMs() + timeoutMs;
+    this.#chooseSuccessor(candidates, (successor) => {
+      if (raft.leader !== localId) return done(null);
+      this.#startTransfer(successor, deadlineMs, (error) => {
+        if (error === null) this.#linger = { ticks: lingerTicks, done: () => done(null) };
+        else done(error);
+      });
+    });
+  }
+
+  /** Chooses the first candidate, unless it is first because of a bid and has become sick since. */
+  #chooseSuccessor([first, ...others]: readonly Member[], done: (id: bigint) => void): void {
+    const { bids, network } = this.#options;
+    if (others.length === 0 || bids.priorityOf(first!.id) === 0) return done(first!.id);
+    network.sendRequest(first!, { topic: "health" }, (response) => {
+      if (response !== null && "value" in response && response.value === "healthy") done(first!.id);
+      else this.#chooseSuccessor(others, done);
     });
   }
 

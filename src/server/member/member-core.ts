@@ -106,7 +106,7 @@ export class MemberCore implements RaftListener {
     this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, dependencies.logger);
     this.#firstElection = new FirstElection(dependencies);
     this.requests = requests;
-    this.cluster = new Cluster({ ...parts, ids }, { ...ready, joined }, log.batches);
+    this.cluster = new Cluster({ ...parts, pauses, ids }, { ...ready, joined }, log.batches);
     const { barriers, bids, leaderCalls, transfer, view } = this.cluster;
     this.tenants = new TenantSettings({ ...parts, view }, ready.tenants);
     const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;

@@ -16,6 +16,7 @@ class Members {
   requests = 0;
   isHealthy = true;
   reportedHealth: PeerHealth = "healthy";
+  onHealthCheck = (_id: bigint): PeerHealth | undefined => undefined;
   transfersFail = false;
   leaderRunsEtcd = false;
   progress: Partial<MemberProgress> = {};
@@ -25,7 +26,7 @@ class Members {
   readonly all: LeaderPriority[];
   readonly network = new FakePeers(({ peer, request, respond }) => {
     this.requests++;
-    if (request.topic !== "bid") respond({ value: this.reportedHealth });
+    if (request.topic !== "bid") respond({ value: this.onHealthCheck(peer.id) ?? this.reportedHealth });
     else if (this.leaderRunsEtcd) respond({ value: null });
     else this.of(peer.id).receiveBid(request.id, request.priority, (value) => respond(value && { value }));
   });
@@ -113,6 +114,23 @@ test("leadership stays while an obstacle lasts, and moves afterward", () => {
     set(members, false);
     assert.equal(members.after(11), 2n, title);
   }
+});
+
+test("a distant bidder, which is always a round trip behind the commit index, takes over", () => {
+  const members = new Members(0, 1, 0);
+  members.progress = { match: 4 };
+  members.onHealthCheck = () => {
+    members.progress = { match: members.raft.commitIndex };
+    members.raft.commitIndex++;
+    return undefined;
+  };
+  assert.equal(members.after(11), 2n);
+});
+
+test("a bidder that is never ready does not outrank a lower one", () => {
+  const members = new Members(0, 2, 1);
+  members.onHealthCheck = (id) => (id === 2n ? "sick" : undefined);
+  assert.equal(members.after(15), 3n);
 });
 
 test("a member that is sick on and off never bids", () => {

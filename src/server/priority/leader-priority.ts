@@ -43,6 +43,8 @@ export class LeaderPriority {
   #chosenTerm = 0;
   #attemptsMs: readonly number[] = [];
   #isCheckingBidder = false;
+  /** Bidders that were not ready at their last chance. They do not outrank others. */
+  readonly #notReady = new Set<bigint>();
 
   constructor(options: LeaderPriorityOptions) {
     this.#options = options;
@@ -110,8 +112,14 @@ export class LeaderPriority {
     if (node.leader !== node.id || id === node.id || bidder === undefined) return done(null);
     bids.record(id, priority);
     const { commitIndex } = node;
-    const outlook = this.#verdictOn(id, commitIndex);
-    if (outlook !== "accepted") return done(outlook);
+    const respond = (verdict: BidVerdict): void => {
+      if (verdict === "not-ready") this.#notReady.add(id);
+      else if (verdict === "accepted") this.#notReady.delete(id);
+      done(verdict);
+    };
+    // Under load, a distant bidder is always behind the commit index. It has until the end of the health check.
+    const outlook = this.#verdictOn(id, 0);
+    if (outlook !== "accepted") return respond(outlook);
     // The bid may have been delayed, so the bidder must prove its health now, with a linearizable read.
     this.#isCheckingBidder = true;
     network.sendRequest(bidder, { topic: "health" }, (response) => {
@@ -120,7 +128,7 @@ export class LeaderPriority {
       const isHealthy = response !== null && "value" in response && response.value === "healthy";
       const verdict = isHealthy ? this.#verdictOn(id, commitIndex) : "not-ready";
       if (verdict === "accepted") this.#handOver(id, priority);
-      done(verdict);
+      respond(verdict);
     });
   }
 
@@ -133,7 +141,9 @@ export class LeaderPriority {
     return verdictOn({
       priority: bids.priorityOf(id),
       leaderPriority: config.leaderPriority,
-      highestPriority: Math.max(...view.voters.map((voter) => bids.priorityOf(voter.id))),
+      highestPriority: Math.max(
+        ...view.voters.map((voter) => (this.#notReady.has(voter.id) ? 0 : bids.priorityOf(voter.id))),
+      ),
       isCaughtUp: bidder !== undefined && !bidder.isLearner && bidder.isActive && bidder.match >= commitIndex,
       isBusy: this.#isCheckingBidder || node.transferee !== none || node.hasPendingConfChange || sendsSnapshot,
       ledFor: this.#ageOf(this.#leaderSinceMs),

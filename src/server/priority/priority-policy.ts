@@ -43,7 +43,7 @@ export function mayBid({ priority, isVotingFollower, fitFor }: Bidder): boolean 
 export interface Bid {
   readonly priority: number;
   readonly leaderPriority: number;
-  /** The highest priority among the current bids. */
+  /** The highest priority among the current bids, except those of members that were not ready. */
   readonly highestPriority: number;
   /** Whether the bidder is a responsive voter with every entry that was committed when its bid arrived. */
   readonly isCaughtUp: boolean;

@@ -46,6 +46,7 @@ const table: readonly (readonly [Partial<Observations>, string, string?])[] = [
   [{ cutOffFor: 60, peersWorkingFor: 0.5 }, "serving"],
   [{ cutOffFor: 60, peers: "silent" }, "serving"],
   [{ ...isolated, cutOffFor: 3 }, "withdrawn isolated"],
+  [{ ...isolated, laggingFor: 7, frozenFor: 7 }, "stale isolated"],
   [{ ...isolated, cutOffFor: 60, peers: "failing" }, "serving"],
   [{ ...stalled, isDrained: true }, "drained drained"],
   [{ isDrained: true, cutOffFor: 7 }, "stale cut-off"],

@@ -111,7 +111,8 @@ function cutOffFor(seen: Observations): number {
 function inabilityOf(seen: Observations, limit: number): Inability | null {
   const { peers, storage, laggingFor } = seen;
   if (!seen.mayWithdraw || peers === "failing") return null;
-  if (peers === "silent") return seen.mayWithdrawIsolated && cutOffFor(seen) >= limit ? "isolated" : null;
+  if (peers === "silent")
+    return seen.mayWithdrawIsolated && Math.max(cutOffFor(seen), seen.frozenFor) >= limit ? "isolated" : null;
   if (cutOffFor(seen) >= limit) return "cut-off";
   // A disk that has been stuck for this long will not make room at any moment, so there is no reason to wait again.
   const isStuck = seen.storageFor >= limits.withdraw && (seen.isBypassed || (seen.isOutOfMemory && laggingFor > 0));
