@@ -101,6 +101,8 @@ export class Leader {
     this.#isHeartbeatDue = true;
     for (const stream of this.#streams) stream?.tick();
     if (this.#transfer !== null && --this.#transfer.ticksLeft === 0) this.#abandonTransfer("it timed out");
+    // The successor of a demoted leader ignores the request until it has applied the demotion too.
+    if (this.#transfer !== null && !this.#isVoter) this.#handOverIfCaughtUp(this.#transfer.to);
     // The commit of a change may need another transfer.
     if (this.#member.log.hasPendingChange) this.advanceCommit();
     if (--this.#ticksUntilQuorumCheck > 0) return true;

@@ -436,6 +436,23 @@ test("a candidate learns from a demoted voter's refusal that it no longer needs 
   assert.equal(electedAfterPartialCommit(scene, change("leave"), 3n), 4n);
 });
 
+test("a demoted leader repeats its request until the successor has applied the demotion", () => {
+  const { cluster, one, two } = led({ learners: [4n] });
+  two.isApplyStalled = true;
+  cluster.reconfigure("swap", 2n, 3n, 4n);
+  cluster.tick();
+  one.node.propose(change("leave"));
+  cluster.settle();
+  cluster.tick();
+  one.node.transferLeadership(2n);
+  cluster.settle();
+  assert.equal(cluster.leader, one);
+  two.isApplyStalled = false;
+  cluster.settle();
+  cluster.tick();
+  assert.equal(cluster.leader, two);
+});
+
 test("a vote request commits nothing that differs from the receiver's Raft log", () => {
   const { cluster, one, two } = led();
   cluster.loses = ({ to }) => to === 1n;

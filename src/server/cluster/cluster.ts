@@ -88,6 +88,7 @@ export class Cluster implements TimeoutErrorSource {
       leaderCalls,
       confChanges: this.#confChanges,
       strict: config.strictReconfigCheck,
+      learnersMax: config.maxLearners,
     });
     this.versions = new ClusterVersions({ ...common, barriers, downgradeCheckMs: config.downgradeCheckTime });
     this.downgrades = new Downgrades({ ...common, barriers });

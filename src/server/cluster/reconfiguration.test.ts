@@ -50,10 +50,11 @@ class Harness {
     return new Reconfiguration({
       localId: 1n,
       strict: this.strict,
+      learnersMax: 1,
       view,
       network: this.peers,
       // The harness has always applied everything, so barriers pass immediately.
-      barriers: { applied: (done) => done(null) } as Barriers,
+      barriers: { applied: (done) => done(null), linearizable: (done) => done(null) } as Barriers,
       leaderCalls: new LeaderCalls({ nowMs, timeoutMs: 7000, raft, view }),
       nowMs,
       wallMs: nowMs,
@@ -227,4 +228,10 @@ test("without strict checks, any of several voters may be removed", () => {
   harness.strict = false;
   harness.subject.remove(1n, harness.recordResult);
   assert.deepEqual([harness.results, harness.proposed.length], [[], 1]);
+});
+
+test("does not remove a member for a replacement at its address if there is no room for the learner", () => {
+  const harness = new Harness([...three, member(4n, { isLearner: true })]);
+  harness.subject.replace(3n, ["http://m3:1"], harness.recordResult);
+  assert.deepEqual([harness.results, harness.proposed], [["too many learner members in cluster"], []]);
 });

@@ -13,6 +13,7 @@ import {
   ErrReplacedNotVoter,
   ErrReplacedRunning,
   ErrReplacementInProgress,
+  ErrTooManyLearners,
   ErrUnhealthy,
   replacementUnsupportedError,
   type EtcdError,
@@ -48,6 +49,8 @@ interface ReconfigurationOptions {
   readonly localId: bigint;
   /** --strict-reconfig-check. */
   readonly strict: boolean;
+  /** --max-learners. */
+  readonly learnersMax: number;
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsReplacement">;
   readonly barriers: Barriers;
@@ -251,11 +254,14 @@ export class Reconfiguration {
 
   /** Unlike an addition, this needs no spare voter, because the size of a quorum stays the same. */
   #validateReplace(oldId: bigint, isInPlace: boolean): EtcdError | null {
-    const { localId, network, view } = this.#options;
+    const { learnersMax, localId, network, view } = this.#options;
     const old = view.members.get(oldId);
     if (old === undefined) return new ErrMemberNotFound();
     if (view.replacement !== null) return new ErrReplacementInProgress();
     if (old.isLearner) return new ErrReplacedNotVoter();
+    // Found only when the addition is applied, this would come after the removal of an old member at the same address.
+    if ([...view.members.values()].filter(({ isLearner }) => isLearner).length >= learnersMax)
+      return new ErrTooManyLearners();
     if (isInPlace) return oldId === localId || network.activeSince(oldId) !== null ? new ErrReplacedRunning() : null;
     for (const { id, name } of view.others) {
       const isSupported = network.supportsReplacement(id);

@@ -203,6 +203,8 @@ export class MembershipStore implements Membership {
       this.#save({ ...member, name, clientURLs: [...clientURLs] });
       return true;
     }
+    // A tool that replays a Raft log does not know --max-learners, and so may have accepted a different learner.
+    if (this.#options.localId === 0n) return false;
     if (!this.removed.has(id)) throw new MembershipError(`cannot set attributes of unknown member ${memberIdText(id)}`);
     this.#options.logger.warn("skipped attributes update of removed member", {
       ...this.#logFields(),

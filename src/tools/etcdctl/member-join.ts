@@ -78,6 +78,7 @@ export class Join {
           `member ${ID.toString(16)} not found. If it has been removed, run \`member add --learner --promote\``,
         );
       // An earlier attempt has removed the old member, but not added the new one.
+      await this.#currentMembers(deadline);
       return this.#client.invoke(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: true }, { deadline });
     });
   }
@@ -117,9 +118,15 @@ export class Join {
     });
   }
 
-  async #list(newId: bigint, deadline: number): Promise<{ added: Member; members: readonly Member[] }> {
+  /** Throws if the endpoint in use, which may be any URL that a member advertises, is not part of this cluster. */
+  async #currentMembers(deadline: number): Promise<readonly Member[]> {
     const { header, members } = await this.#client.invoke(clusterRpc.MemberList, { linearizable: true }, { deadline });
     if (header?.clusterId !== this.#clusterId) throw failure("an endpoint belongs to another cluster");
+    return members;
+  }
+
+  async #list(newId: bigint, deadline: number): Promise<{ added: Member; members: readonly Member[] }> {
+    const members = await this.#currentMembers(deadline);
     const added = members.find(({ ID }) => ID === newId);
     if (added === undefined) throw failure(`member ${newId.toString(16)} has been removed`);
     return { added, members };
