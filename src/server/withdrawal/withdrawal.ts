@@ -224,7 +224,7 @@ export class Withdrawal {
     else if (health.state === "degraded") logger.warn("storage is degraded; still serving clients", { reason });
     else if (health.state === "stale")
       logger.warn("ending watches, because this member receives no changes", { reason });
-    else logger.warn("withdrew from service; clients are sent to the other members", { reason });
+    else logger.warn("withdrew from service", { reason });
     stateChanged();
   }
 
