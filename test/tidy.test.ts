@@ -16,6 +16,7 @@ import { unusedExportFindings } from "./tidy/exports.js";
 import { importTable, layerOrder } from "./tidy/import-table.js";
 import { cycleFindings, importFindings, layerFindings } from "./tidy/imports.js";
 import { linkFindings } from "./tidy/links.js";
+import { outputBlockFindings } from "./tidy/output-blocks.js";
 import * as rules from "./tidy/rules.js";
 import { rustCycleFindings } from "./tidy/rust-imports.js";
 import { readTree, type Tree } from "./tidy/tree.js";
@@ -342,6 +343,21 @@ describe("options", () => {
     assert.deepEqual(rules.optionFindings(code, { "max-txn-ops": {}, "max-wals": { noEffect: "reason" } }), []);
     assert.equal(rules.optionFindings(code, { "max-txn-ops": { noEffect: "reason" } }).length, 1);
     assert.equal(rules.optionFindings(code, { "max-wals": {} }).length, 1);
+  });
+});
+
+describe("output in the manual", () => {
+  test("a test checks each output block, or a reason is listed", () => {
+    assert.deepEqual(outputBlockFindings(tree), []);
+  });
+
+  test("the rule detects violations", () => {
+    const page = { "docs/a.md": "# A\n```sh\n# comment\n```\n```text\nOK\n```\n" };
+    const checked = { ...page, "test/e2e/a.test.ts": 'check(["a.md", "A"])' };
+    const count = (files: Record<string, string>, unchecked = {}): number =>
+      outputBlockFindings(treeOf(files), { checkedElsewhere: {}, unchecked }).length;
+    const listed = { "a.md#A": "reason" };
+    assert.deepEqual([count(page), count(checked), count(page, listed), count(checked, listed)], [1, 0, 0, 1]);
   });
 });
 

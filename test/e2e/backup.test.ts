@@ -20,6 +20,7 @@ import {
 } from "../support/index.js";
 import { Bucket } from "../../src/backup/bucket.test-support.js";
 import { runProgram } from "./pair.js";
+import { assertShownOutput } from "./tools/shown-output.js";
 
 const skip = process.platform === "linux" ? false : "needs several loopback addresses";
 const net = `127.${1 + (process.pid % 250)}.${1 + (Math.floor(process.pid / 250) % 250)}`;
@@ -185,6 +186,7 @@ test("etcdutl lists the restorable range, and the metrics report the backup's pr
     "the metrics report the backup",
   );
   assert.match(output, new RegExp(`│ +${lastRevision} │ +2\\S+Z │ +1 │`));
+  await assertShownOutput(["backup.md", "Monitor backups"], output);
   assert.match(output, /^etcd_backup_late 0$/m);
   assert.match(output, /^etcd_backup_conflict 0$/m);
   assert.match(await runCommand(commands[2]!), new RegExp(`│ +${lastRevision} │`));
@@ -228,14 +230,16 @@ test("a killed member resumes its backup, and a graceful shutdown backs up the l
 
 test("restores a single member, also to an earlier state, and backs it up to an S3 bucket", { skip }, async () => {
   const [restore = "", start = ""] = commands[3]!.split("\n");
-  await runCommand(restore);
-  await runCommand(commands[4]!);
+  await assertShownOutput(["backup.md", "Restore one member"], await runCommand(restore));
+  await assertShownOutput(["backup.md", "Point-in-time recovery"], await runCommand(commands[4]!));
   assert.match(await runCommand("etcdutl hashkv /var/lib/earlier -w json"), /"hashRevision":5,/);
   member = await serve(start.replace("/mnt/backup/etcd-2", "s3://bucket/etcd"));
   await member.waitForLog("the backup has a snapshot");
   const { kvs } = await callHost("KV/Range", { key: base64("last") });
   assert.equal((kvs as JsonObject[])[0]!["value"], base64("one"));
-  assert.match(await runCommand(`cd /var/lib/; ${commands[9]!}`), /│ +3\.7\.0 │/);
+  const saved = await runCommand(`cd /var/lib/; ${commands[9]!}`);
+  await assertShownOutput(["backup.md", "Manual snapshots"], saved);
+  assert.match(saved, /│ +3\.7\.0 │/);
   const { header } = await callHost("KV/Put", { key: base64("last"), value: base64("two") });
   await member.stopCleanly();
   await runCommand("etcdutl snapshot restore s3://bucket/etcd --data-dir /var/lib/again");

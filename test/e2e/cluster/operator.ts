@@ -21,7 +21,7 @@ const net = `127.${1 + (process.pid % 250)}.${1 + (Math.floor(process.pid / 250)
  */
 export async function blocksOf(
   page: string,
-  language: "sh" | "console" | "yaml",
+  language: "sh" | "console" | "text" | "json" | "yaml",
   heading?: string,
 ): Promise<readonly string[]> {
   const text = await readFile(join(packageRoot, "docs", page), "utf8");

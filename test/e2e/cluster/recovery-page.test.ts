@@ -6,6 +6,7 @@ import { encodeInternalRaftRequest } from "../../../src/proto/index.js";
 import { ourCommand, temporaryDir } from "../../support/index.js";
 import { etcdctl, Site } from "../data-dir/harness.js";
 import { commitEntries } from "../stored-entries.js";
+import { assertShownOutput } from "../tools/shown-output.js";
 import { addLearner, memberVariables, promoteLearner, startLearner } from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 
@@ -61,8 +62,9 @@ class Runbook {
   }
 
   async assertRecovered(keys: readonly string[]): Promise<void> {
-    const healthy = `until etcdctl endpoint health --cluster; do sleep 0.1; done`;
+    const healthy = `until etcdctl endpoint health --cluster >&2; do sleep 0.1; done`;
     const table = await this.runCommands(1, healthy, verify);
+    await assertShownOutput(["recovery.md", "Verify"], table);
     const hashes = Array.from(table.matchAll(/^│ http\S+ +│ +(\d+) │/gm), ([, hash]) => hash);
     assert.deepEqual([hashes.length, new Set(hashes).size], [3, 1], table);
     assert.deepEqual(
@@ -80,16 +82,17 @@ test("a cluster recovers from one member, from a database file, and from a snaps
   const runbook = await Runbook.open(t);
   await Promise.all(hosts.map((host) => runbook.serve(host, start)));
   await runbook.runCommands(1, "etcdctl put a 1", "etcdctl snapshot save /var/lib/saved", "etcdctl put b 2");
+  await runbook.runCommands(1, "etcdctl compact 2 --physical");
 
   await runbook.stop();
-  assert.match(await runbook.runCommands(1, check), /committed up to \d+/);
+  await assertShownOutput(["recovery.md", "Continue from one member"], await runbook.runCommands(1, check));
   await runbook.serve(1, force);
   await runbook.grow();
   await runbook.assertRecovered(["a", "b"]);
 
   await runbook.runCommands(1, "etcdctl put c 3");
   await runbook.stop();
-  assert.match(await runbook.runCommands(1, status), /TOTAL KEYS/);
+  await assertShownOutput(["recovery.md", "Start from a database file"], await runbook.runCommands(1, status));
   await runbook.serve(1, fromDatabase);
   await runbook.grow();
   await runbook.assertRecovered(["a", "b", "c"]);
@@ -119,6 +122,7 @@ test("a cluster that an entry has stopped recovers every write before that entry
     const dataDir = (await runbook.runCommands(host, "echo /var/lib/etcd")).trim();
     index = (await commitEntries(dataDir, entries)) + 1;
     await assert.rejects(runbook.serve(host, start));
+    await assertShownOutput(["recovery.md", "An entry cannot be applied"], serving.get(host)!.log.at(-1)!);
     assert.match(serving.get(host)!.log.at(-1)!, new RegExp(`"apply failed".*"entry ${index} \\(Put\\): `));
   }
 
@@ -127,7 +131,9 @@ test("a cluster that an entry has stopped recovers every write before that entry
     runbook.runCommands(3, `${salvage.trim().replace("1234", String(failed))} 2>&1`);
   await assert.rejects(salvageBefore(index + 1), { stdout: new RegExp(`entry ${index} \\(Put\\)`) });
   await assert.rejects(salvageBefore(index + 2), { stdout: /the WAL ends with entry/ });
-  assert.match(await salvageBefore(index), new RegExp(`lacks.*"first-index": ?${index}, ?"last-index": ?${index + 1}`));
+  const salvaged = await salvageBefore(index);
+  await assertShownOutput(["recovery.md", "An entry cannot be applied"], salvaged, 1);
+  assert.match(salvaged, new RegExp(`lacks.*"first-index": ?${index}, ?"last-index": ?${index + 1}`));
   await assert.rejects(salvageBefore(index), { stdout: /already exists/ });
   const saved = await runbook.runCommands(3, "gzip -c /var/lib/snapshot.db | base64");
   for (const host of hosts)

@@ -35,6 +35,7 @@ import {
 import { ownEtcdctl, runOwnEtcdctl } from "../own-etcdctl.js";
 import { runProgram, type ProgramResult } from "../pair.js";
 import { Clientv3Calls } from "./clientv3-calls.js";
+import { blocksOf } from "./operator.js";
 
 type Three = [ClusterMember, ClusterMember, ClusterMember];
 type Reachable = Pick<ClusterMember, "clientPort">;
@@ -69,10 +70,9 @@ function clientOf(t: TestContext, ...members: Reachable[]): EtcdClient {
 
 async function drain(member: ClusterMember, through = member): Promise<void> {
   const id = await hexId(member);
-  await until(
-    async () => (await etcdctl([through], "member", "drain", id)).stdout === `Member ${id} is drained\n`,
-    "the member is drained",
-  );
+  const [transcript = ""] = await blocksOf("withdrawal.md", "console", "Drain a member");
+  const shown = transcript.replace(/^.*\n/, "").replace(/[\da-f]{16}/, id);
+  await until(async () => (await etcdctl([through], "member", "drain", id)).stdout === shown, "the member is drained");
 }
 
 /** Returns the ID of the member that served the put. */

@@ -22,14 +22,14 @@ export class ToolHarness {
   static async start(
     flagsIn: (directory: string) => readonly string[] = () => [],
     command = ourCommand(),
+    { advertisesRealUrl = false } = {},
   ): Promise<ToolHarness> {
     const { path, remove } = await temporaryDir();
     const flags = ["--unsafe-no-fsync", ...flagsIn(path)];
-    return new ToolHarness(
-      await Member.start(await optionsWithFixedIds(command, join(path, "data"), flags)),
-      path,
-      remove,
-    );
+    const options = await optionsWithFixedIds(command, join(path, "data"), flags);
+    // `--cluster` connects to the advertised URL.
+    const advertised = advertisesRealUrl ? { advertiseClientUrl: `http://127.0.0.1:${options.clientPort}` } : {};
+    return new ToolHarness(await Member.start({ ...options, ...advertised }), path, remove);
   }
 
   get endpoint(): string {

@@ -4,30 +4,40 @@ import { dirname } from "node:path";
 import { blocksOf } from "../cluster/operator.js";
 import { programEnv, runProgram } from "../pair.js";
 import { programPath, type ToolHarness } from "./harness.js";
+import { assertSameShape, type Section } from "./shown-output.js";
 
 interface TranscriptOptions {
   /** Adapts a command to the test's cluster. */
   readonly adapt?: (command: string) => string;
-  /** Removes from output what differs between runs. */
-  readonly normalize?: (output: string) => string;
+  /** Removes from output what differs between runs. With "shape", `assertSameShape` compares the output. */
+  readonly normalize?: ((output: string) => string) | "shape";
 }
 
-/** Runs the commands of a section in the harness's directory. They must succeed, and print what the page shows. */
+type Place = Pick<ToolHarness, "endpoint" | "directory">;
+
+/** Runs a script in the harness's directory. Returns both of its streams without log output, as the pages do. */
+export async function runScript(harness: Place, script: string): Promise<{ output: string; code: number }> {
+  const PATH = `${dirname(programPath("etcdctl"))}:${process.env["PATH"]}`;
+  const env = { ...programEnv, PATH, ETCDCTL_ENDPOINTS: harness.endpoint, ETCDCTL_COMMAND_TIMEOUT: "5m" };
+  const args = ["--norc", "-c", `cd ${harness.directory}; exec 2>&1; ${script}`];
+  const { stdout, code } = await runProgram("bash", args, { env });
+  return { output: stdout.replaceAll(/^\{"level".*\n/gm, ""), code };
+}
+
+/** Runs the commands of a section. They must print what the page shows, and succeed unless that is an error. */
 export async function checkTranscripts(
-  harness: Pick<ToolHarness, "endpoint" | "directory">,
-  [page, heading]: readonly [page: string, heading: string],
+  harness: Place,
+  [page, heading]: Section,
   { adapt = String, normalize = String }: TranscriptOptions = {},
 ): Promise<void> {
   const steps = (await blocksOf(page, "console", heading)).flatMap((block) => block.split(/^\$ /m).slice(1));
   assert.notEqual(steps.length, 0, heading);
-  const PATH = `${dirname(programPath("etcdctl"))}:${process.env["PATH"]}`;
-  const env = { ...programEnv, PATH, ETCDCTL_ENDPOINTS: harness.endpoint, ETCDCTL_COMMAND_TIMEOUT: "5m" };
   for (const step of steps) {
-    const [command = "", ...output] = step.split("\n");
-    const script = `cd ${harness.directory}; ${adapt(command)} 2>&1`;
-    const { stdout, code } = await runProgram("bash", ["--norc", "-c", script], { env });
-    // The pages leave out log output.
-    assert.equal(normalize(stdout.replaceAll(/^\{"level".*\n/gm, "")), normalize(output.join("\n")), command);
-    assert.equal(code, 0, command);
+    const [command = "", ...lines] = step.split("\n");
+    const shown = lines.join("\n");
+    const { output, code } = await runScript(harness, adapt(command));
+    if (normalize === "shape") assertSameShape(output, shown);
+    else assert.equal(normalize(output), normalize(shown), command);
+    assert.equal(code, shown.startsWith("Error: ") ? 1 : 0, command);
   }
 }
