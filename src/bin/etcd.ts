@@ -40,7 +40,7 @@ import {
   installCrashHandler,
   exitNow,
   notifyServiceManager,
-  scheduleV8AsBatch,
+  scheduleWorkersAsBatch,
   sendDatagram,
   WalError,
   writeBounded,
@@ -330,10 +330,12 @@ async function main(): Promise<void> {
   const { level: levelAtStart } = logger;
   process.on("SIGUSR1", () => member.setLogLevel("debug"));
   process.on("SIGUSR2", () => member.setLogLevel(levelAtStart));
-  scheduleV8AsBatch();
+  scheduleWorkersAsBatch();
   if (config.enablePprof) await sampleHeap();
   try {
     await member.start(config);
+    // libuv starts its threads on first use.
+    scheduleWorkersAsBatch();
   } catch (error) {
     if (error instanceof DescriptorLimitError) member.fail(error.message, error.fields);
     const known = startFailures.find(([kind]) => error instanceof kind);

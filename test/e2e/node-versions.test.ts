@@ -96,7 +96,8 @@ for (const version of nodeVersions) {
     assert.match(await first.waitForLog("starting an etcd server"), new RegExp(`Node\\.js v${version}`));
     const names = Array.from({ length: keys }, (_, index) => `k${String(index).padStart(4, "0")}`);
     await Promise.all(names.map((name) => put(first.port, name)));
-    if (Number.parseInt(version, 10) >= 24) assert.match(batchThreads(first).join(), /^(node-)?V8Worker$/);
+    if (Number.parseInt(version, 10) >= 24)
+      assert.match(batchThreads(first).toSorted().join(), /^(?=.*V8Worker)((node-)?V8Worker,?|libuv-worker,?|job,?)+$/);
     await first.kill();
 
     const { port } = await start(options);

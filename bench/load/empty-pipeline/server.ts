@@ -19,7 +19,7 @@ import {
   replyBatch,
   ReplyBatchWriter,
   ReplyKind,
-  scheduleV8AsBatch,
+  scheduleWorkersAsBatch,
   startEdge,
 } from "../../../src/platform/native/index.js";
 import { Wal } from "../../../src/storage/wal/index.js";
@@ -97,7 +97,7 @@ async function serve(dir: string, url: URL, toWorker: Mailbox | null): Promise<v
 }
 
 if (isMainThread) {
-  scheduleV8AsBatch();
+  scheduleWorkersAsBatch();
   const options = { "data-dir": { type: "string" }, "listen-client-urls": { type: "string" } } as const;
   const { values } = parseArgs({ options, strict: false });
   const toWorker = values["one-thread"] === true ? null : await startWorker();

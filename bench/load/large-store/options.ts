@@ -22,6 +22,7 @@ export const usage = `npm run bench -- --large-store [options]
   --defrag-turns N     number of final runs of latency that end with a defragmentation (default 1; may be 0)
   --rate N             updates per second, and the first step of the part rate (default 1000)
   --seconds S          length of the measured window (default 30)
+  --window-only        end a run with the window, although its compactions and snapshot may not have finished
   --warmup S           time under load before a measurement (default 5)
   --steps N            number of rates that the part rate tries (default 5)
   --step-seconds S     length of each step, and of the saturation before the part compaction compacts (default 10)
@@ -59,6 +60,7 @@ export function readOptions(args: readonly string[]) {
       "defrag-turns": text,
       rate: text,
       seconds: text,
+      "window-only": { type: "boolean" },
       warmup: text,
       steps: text,
       "step-seconds": text,
@@ -86,6 +88,7 @@ export function readOptions(args: readonly string[]) {
     defragTurns: defragTurns === "0" ? 0 : integerOf("defrag-turns", defragTurns, 1),
     rate: numberOf("rate", values.rate, 1000),
     windowMs: 1000 * numberOf("seconds", values.seconds, 30),
+    isWindowOnly: values["window-only"] === true,
     warmupMs: 1000 * numberOf("warmup", values.warmup, 5),
     steps: integerOf("steps", values.steps, 5),
     stepMs: 1000 * numberOf("step-seconds", values["step-seconds"], 10),

@@ -185,14 +185,17 @@ export class Trial {
     return { samples: dueIn(samples, span), span };
   }
 
-  /** Starts the operations at fixed fractions of the window, and waits for them and for the window to end. */
+  /** Starts the operations at fixed fractions of the window, and waits for the window and, by default, for them to end. */
   async #runSchedule(windowMs: number): Promise<Schedule> {
     const [store, generator] = [this.#store, this.#generator];
     let compactTo = await store.revision();
     const startMs = Date.now();
+    const cutoff = this.#options.isWindowOnly ? [delay(windowMs)] : [];
     const at = (fraction: number, operation: Operation, run: () => Promise<unknown>): Promise<Span> =>
-      delay(fraction * windowMs).then(() => this.#time(operation, run));
-    const list = (): Promise<unknown> => generator.run("list", store.generatorFlags, operationMsMax);
+      delay(fraction * windowMs).then(() => this.#time(operation, () => Promise.race([run(), ...cutoff])));
+    const msMax = (): number =>
+      cutoff.length === 0 ? operationMsMax : Math.max(0, startMs + windowMs - Date.now()) + 100;
+    const list = (): Promise<unknown> => generator.run("list", store.generatorFlags, msMax());
     const compact = async (): Promise<void> => {
       const revision = compactTo;
       compactTo = await store.revision();
@@ -202,7 +205,7 @@ export class Trial {
       delay(windowMs),
       at(0.1, "list", list),
       at(0.25, "compaction", compact),
-      at(0.4, "snapshot", () => generator.run("snapshot", { address: store.leaderAddress }, operationMsMax)),
+      at(0.4, "snapshot", () => generator.run("snapshot", { address: store.leaderAddress }, msMax())),
       at(0.6, "list", list),
       at(0.75, "compaction", compact),
     ]);

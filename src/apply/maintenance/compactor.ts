@@ -2,8 +2,9 @@
  * Runs scheduled compactions one at a time, in time slices between the iterations of the apply loop, and responds to
  * the calls that wait for their completion.
  *
- * After each batch of --compaction-batch-limit records, it sleeps for --compaction-sleep-interval and waits until the
- * batch is on disk. Neither this thread nor LMDB's writer therefore has more than one batch at a time.
+ * After each batch of --compaction-batch-limit records, it sleeps for --compaction-sleep-interval. After as many removals,
+ * it also waits until they are on disk, so that LMDB's writer has less than two batches at a time. It does not wait for
+ * fewer: a large store has thousands of batches with few removals each, and a commit can take 100 ms there.
  *
  * A check of all records (`record-check.ts`) uses the same scan. It becomes part of the next compaction, if there is one,
  * so that no record disappears before the check has seen it, and frequent compactions cannot starve it.
@@ -278,8 +279,9 @@ export class Compactor {
       if (isDone) break;
       batch.records = batch.milliseconds = 0;
       const removals = compaction?.removed ?? 0;
-      await Promise.all([removals > flushedRemovals ? backend.flush() : undefined, sleep(this.#sleepMs)]);
-      flushedRemovals = removals;
+      const mustFlush = removals - flushedRemovals >= this.#batchLimit;
+      if (mustFlush) flushedRemovals = removals;
+      await Promise.all([mustFlush ? backend.flush() : undefined, sleep(this.#sleepMs)]);
     }
     if (check !== null) this.#endCheck(check);
     return true;

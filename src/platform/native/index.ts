@@ -107,7 +107,7 @@ export {
   notifyServiceManager,
   pinSocketToFd,
   scheduleThisThreadAsBatch,
-  scheduleV8AsBatch,
+  scheduleWorkersAsBatch,
   sendDatagram,
   writeBounded,
 } from "./system.js";

@@ -55,18 +55,19 @@ export const installCrashHandler: () => void = native.installCrashHandler;
 export const pinSocketToFd: (path: string, descriptor: number) => void = native.pinSocketToFd;
 
 /**
- * Lets requests run ahead of V8's compiler, which would otherwise preempt the thread that woke it for milliseconds. Its
- * priority is not lowered, because a garbage collection can wait for it.
+ * Lets requests run ahead of V8's compiler and of LMDB's commits on libuv's threads, which would otherwise preempt the
+ * thread that woke them for milliseconds. Their priority is not lowered, because requests can come to wait for either.
  *
  * Has no effect before Node.js 24, because the threads have no names.
  */
-export function scheduleV8AsBatch(): void {
+export function scheduleWorkersAsBatch(): void {
   try {
     for (const id of readdirSync("/proc/self/task")) {
-      if (readFileSync(`/proc/self/task/${id}/comm`, "latin1").includes("V8Worker")) native.scheduleAsBatch(Number(id));
+      if (/V8Worker|libuv-worker/.test(readFileSync(`/proc/self/task/${id}/comm`, "latin1")))
+        native.scheduleAsBatch(Number(id));
     }
   } catch {
-    // /proc is inaccessible, or a thread has just exited. V8's threads are listed before any that can exit.
+    // /proc is inaccessible, or a thread has just exited. These threads are listed before any that can exit.
   }
 }
 
