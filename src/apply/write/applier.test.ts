@@ -233,7 +233,7 @@ test("an empty entry only advances the index, and entries that cannot be applied
   const second = await open();
   assert.throws(() => second.applyEntries([withoutId], [0]), /entry 2 \(Put\): it has no request ID/);
   const third = await open();
-  assert.throws(() => third.applyEntries([withoutId], [0], EntryType.ConfChangeV2), /entry type 2 is not implemented/);
+  assert.throws(() => third.applyEntries([withoutId], [0], 3 as EntryType), /entry type 3 is not implemented/);
 });
 
 /** Encodes a v2 store request as etcd 3.5 does, including the empty fields. */

@@ -93,7 +93,7 @@ async function finish({ invocation: { flags }, session }: Run, plan: Plan, undoR
   if (plan.writeCount > 0)
     printError(
       `To undo this, revert the same keys with --to-revision=${undoRevision}` +
-        `${flags["only-missing"] ? ", and without --only-missing" : ""}. That also reverts later writes.\n`,
+        `${flags["only-missing"] ? ", and without --only-missing" : ""}. Writes made since then are undone too.\n`,
     );
   await applyPlan(session, plan);
   showResult(session, { applied: true, ...plan.counts, undoRevision });
