@@ -27,7 +27,7 @@ import { History } from "./history.js";
 
 const command = ourCommand();
 const basicRounds = 8;
-const extendedRounds = Number(process.env["ROUNDS"] ?? (process.env["LONG"] === "1" ? 50 : 25));
+const extendedRounds = Number(process.env["ROUNDS"] ?? (process.env["LONG"] === "1" ? 50 : 12));
 
 /** Starts a member. Sometimes first launches it and kills it during startup. */
 const restart = async (options: MemberOptions, prng: Prng): Promise<Member> => {

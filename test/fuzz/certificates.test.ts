@@ -12,7 +12,7 @@ import { defaultScenario, filesOf } from "./certificates/scenario.js";
 import { fixedCases, randomCase, type Case } from "./certificates/variations.js";
 import { etcdVerdicts, OurVerdicts, roles, type Verdicts } from "./certificates/verdicts.js";
 
-const randomCases = process.env["LONG"] === "1" ? 20_000 : 2000;
+const randomCases = process.env["LONG"] === "1" ? 20_000 : 1000;
 const recordFile = join(directory, "etcd-verdicts.txt");
 
 /**

@@ -32,6 +32,7 @@ test("every finding has a scenario, which also runs on etcd unless etcd cannot c
     "member-degraded",
     "prefix-contained",
     "quorum-needs-full-member",
+    "replacement-in-progress",
   ]);
 });
 

@@ -45,6 +45,7 @@ const outputs: Readonly<Record<string, RegExp>> = {
 /** The commands whose examples are only parsed, because they run until they are interrupted or involve other hosts. */
 const notRun = [
   "etcdctl member add",
+  "etcdctl member replace",
   "etcdctl watch",
   "etcdctl elect",
   "etcdctl make-mirror",
