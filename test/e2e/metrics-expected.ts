@@ -29,6 +29,7 @@ export const extensionMetrics: readonly string[] = [
   "etcd_server_stale_snapshots_total",
   "etcd_server_storage_degraded",
   "etcd_server_withdrawn",
+  "etcd_disk_backend_verified_timestamp_seconds",
   "etcd_disk_space_low",
   "etcd_ts_build_info",
 ];

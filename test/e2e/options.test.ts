@@ -27,6 +27,7 @@ const skip = cache.kind === "skipped" ? cache.reason : false;
 const etcd = cache.kind === "ready" ? cache.binaries.etcd : "";
 
 const extensionFlags: readonly string[] = [
+  "backend-check-interval",
   "backend-compression",
   "auto-maintenance",
   "node-http-server",
