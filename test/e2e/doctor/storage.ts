@@ -8,13 +8,13 @@ import { flagsIn, Incident, type Scenario } from "./incident.js";
 const smallQuota = ["--quota-backend-bytes=4000000", "--backend-batch-limit=1"];
 const value = base64("v".repeat(50_000));
 
-/** Writes to `keyCount` keys until the database has this size, or NOSPACE is raised. */
+/** Writes to `keyCount` keys until this many bytes of the database are in use, or NOSPACE is raised. */
 async function fill(member: ClusterMember, keyCount: number, bytes = Infinity): Promise<void> {
   let i = 0;
   await until(async () => {
     await member.call("KV/Put", { key: base64(`/app/data/${bytes}-${i++ % keyCount}`), value }).catch(() => {});
-    const { dbSize, errors } = await member.status();
-    return Number(dbSize) >= bytes || /NOSPACE/.test(JSON.stringify(errors));
+    const { dbSizeInUse, errors } = await member.status();
+    return Number(dbSizeInUse) >= bytes || /NOSPACE/.test(JSON.stringify(errors));
   }, "the database fills up");
 }
 
