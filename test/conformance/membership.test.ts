@@ -199,6 +199,7 @@ const oddUrls = [
 
 class CallGenerator {
   readonly #prng: Prng;
+  readonly #addedLists = new Set<string>();
   #next = 0;
   /** Number of slots in use, which is the same on both servers. */
   slots = 2;
@@ -209,8 +210,15 @@ class CallGenerator {
 
   /** Returns peer URLs, mostly unused valid ones, so that most requests are accepted. */
   urls(): string[] {
-    if (this.#prng.below(5) === 0) return Array.from({ length: this.#prng.below(3) }, () => this.#prng.pick(oddUrls));
-    return this.goodUrls();
+    const urls =
+      this.#prng.below(5) === 0
+        ? Array.from({ length: this.#prng.below(3) }, () => this.#prng.pick(oddUrls))
+        : this.goodUrls();
+    // A member's ID is a hash of its URLs and the current second, so the response to a repeated list depends on timing.
+    const list = urls.toSorted().join();
+    if (urls.length > 0 && this.#addedLists.has(list)) urls.push(`http://127.0.0.3:${1000 + this.#next++}`);
+    this.#addedLists.add(list);
+    return urls;
   }
 
   /** Returns valid peer URLs. MemberUpdate needs these, because etcd panics on an invalid one. */
