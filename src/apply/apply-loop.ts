@@ -3,9 +3,9 @@
  * as one batch, and reports progress to the main thread. Entries have priority: the work that calls may do in a turn is
  * bounded (`calls.ts`).
  *
- * Entries queue here while a long write is in progress, a snapshot is being installed, the backend is full, or the records
- * that they read are being prefetched. Calls are still served during that time. Raft bounds the queue: it hands out no more entries while 64 MiB are unapplied
- * (`maxApplyingSize`).
+ * Entries queue here while a long write is in progress, a snapshot is being installed, the backend is full, or the
+ * records that they read are being prefetched. Calls are still served during that time. Raft bounds the queue: it hands
+ * out no more entries while 64 MiB are unapplied (`maxApplyingSize`).
  *
  * The loop is driven by its mailboxes and by `schedule`, so tests can run it without a thread.
  */
