@@ -49,14 +49,14 @@ const replacements: Readonly<Record<string, string>> = {
   "lmdb-esm": 'export { nativeAddon, open } from "lmdb";',
   // The backend stores raw bytes, so it needs no encoder.
   msgpackr: "export const Encoder = undefined;",
-  // The real package loads Node's child_process module to detect the C library.
-  "detect-libc": `import { addonPlatform } from ${JSON.stringify(join(compiled, "platform", "base", "addon-file.js"))};
-    export const MUSL = "musl";
-    export const familySync = () => (addonPlatform().endsWith("-musl") ? MUSL : "glibc");`,
-  // The URL from which lmdb locates its native addon: that of the package, not that of the bundle.
-  "lmdb-url": `import { createRequire } from "node:module";
-    import { pathToFileURL } from "node:url";
-    export const lmdbUrl = pathToFileURL(createRequire(import.meta.url).resolve("lmdb")).href;`,
+  // lmdb loads its addon with this function. Our own build of it is next to our addon.
+  "node-gyp-build-optional-packages": `import { existsSync } from "node:fs";
+    import { createRequire } from "node:module";
+    import * as files from ${JSON.stringify(join(compiled, "platform", "base", "addon-file.js"))};
+    export default () => {
+      const [local, packaged] = [files.lmdbAddonFile(), files.addonPackage(files.addonPlatform()) + "/lmdb.node"];
+      return createRequire(import.meta.url)(existsSync(local) ? local : packaged);
+    };`,
 };
 
 /**
@@ -88,11 +88,6 @@ const importsPlugin: Plugin = {
     build.onLoad({ filter: /\/dist\/src\/proto\/gen\// }, ({ path }) => ({
       contents: readFileSync(path, "utf8").replace(/\bdescribe(Message|Enum)\(/g, "/* @__PURE__ */ $&"),
     }));
-    build.onLoad({ filter: /\/node_modules\/lmdb\/[^/]+\.js$/ }, ({ path }) => {
-      const text = readFileSync(path, "utf8");
-      if (!text.includes("import.meta.url")) return undefined;
-      return { contents: `import { lmdbUrl } from "lmdb-url";\n${text.replaceAll("import.meta.url", "lmdbUrl")}` };
-    });
     build.onResolve({ filter: /^\.{1,2}\// }, async ({ path, importer, resolveDir, kind, pluginData }) => {
       if (pluginData === resolving || !importer.startsWith(compiled)) return undefined;
       const found = await build.resolve(path, { importer, resolveDir, kind, pluginData: resolving });

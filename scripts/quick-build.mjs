@@ -79,6 +79,7 @@ export function buildLevelOf(files) {
 
 /** Makes an up-to-date addon loadable: the release addon if it is current, and otherwise a development build. */
 async function provideAddon() {
+  await setup.buildLmdb();
   const releaseAddon = await setup.findAddon();
   if (setup.reuseReleaseAddon(releaseAddon)) return;
   const addon = setup.developmentAddonOf(releaseAddon);

@@ -1,6 +1,6 @@
 /**
  * Performs any setup that is missing, so that `npm start` and `npm test` work from a fresh clone: it installs
- * packages, compiles TypeScript into dist/, builds the native addon and writes the commands in dist/bin. A step is
+ * packages, compiles TypeScript into dist/, builds the native addons and writes the commands in dist/bin. A step is
  * skipped if its stamp, a file of content hashes in .build/setup, is current. Timestamps are never used.
  *
  * This file is plain JavaScript and imports only built-in modules, because it runs before anything is installed or
@@ -18,6 +18,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  symlinkSync,
   writeFileSync,
 } from "node:fs";
 import { createRequire } from "node:module";
@@ -58,7 +59,7 @@ export function run(step, command, args, env = process.env) {
 
 // Prerequisites. Each `missing…` function returns a message with the problem and its fix, or undefined.
 
-/** Minimum glibc version, required by lmdb's prebuilt binaries and by addons built against that version. */
+/** Minimum glibc version, required by addons that were built against it. */
 const glibcMin = "2.34";
 
 function missingNode() {
@@ -118,17 +119,18 @@ export function missingRust() {
   return `Rust ${needed} or newer is needed, but this is ${found}. ${advice}`;
 }
 
-/** Rust links with `cc`, which also needs the C library's development files, so the check links a program. */
+/** Rust links with `cc`, and lmdb needs `c++`. Both need the C library's development files, so the check links a program. */
 export function missingCompiler() {
   const directory = mkdtempSync(join(tmpdir(), "etcd-ts-cc-"));
   const args = ["-x", "c", "-", "-o", join(directory, "program")];
-  const { status } = spawnSync("cc", args, { input: "int main(void) { return 0; }\n" });
+  const links = (compiler) => spawnSync(compiler, args, { input: "int main(void) { return 0; }\n" }).status === 0;
+  const isPresent = links("cc") && links("c++");
   rmSync(directory, { recursive: true });
-  if (status === 0) return undefined;
+  if (isPresent) return undefined;
   return (
-    "A C compiler (cc) that can link programs is needed to build the native addon. Install it (Debian and Ubuntu: " +
-    "`apt install gcc libc6-dev`; Fedora and RHEL: `dnf install gcc`; Alpine: `apk add gcc musl-dev`; macOS (untested): " +
-    "`xcode-select --install`), and run the command again."
+    "C and C++ compilers (cc and c++) that can link programs are needed to build the native addons. Install them " +
+    "(Debian and Ubuntu: `apt install g++`; Fedora and RHEL: `dnf install gcc-c++`; Alpine: `apk add g++`; " +
+    "macOS (untested): `xcode-select --install`), and run the command again."
   );
 }
 
@@ -205,7 +207,7 @@ function npmScript() {
 
 export function install() {
   if (isInstalled()) return;
-  // The packages with install scripts (lmdb, msgpackr-extract) ship prebuilt binaries, so the scripts are not needed.
+  // The install scripts of lmdb and msgpackr-extract are not needed, because they only provide addons.
   // A nested npm inherits the outer npm's flags, so `--global` and `--omit` must be overridden.
   const packages = ["--location=project", "--global=false", "--include=dev", "--include=optional"];
   const args = ["ci", "--ignore-scripts", ...packages, "--no-audit", "--no-fund"];
@@ -334,12 +336,37 @@ function wasNativeBuilt() {
   return existsSync(stamp) && readFileSync(stamp, "utf8").startsWith(nativeSources());
 }
 
+const importAddonFiles = () =>
+  import(pathToFileURL(join(root, "dist", "src", "platform", "base", "addon-file.js")).href);
+
 /** Returns the path of the release addon. */
 export async function findAddon() {
-  const { addonFile } = await import(
-    pathToFileURL(join(root, "dist", "src", "platform", "base", "addon-file.js")).href
-  );
-  return addonFile();
+  return (await importAddonFiles()).addonFile();
+}
+
+async function compileLmdb(addon) {
+  const { prepareLmdbAddon } = await import("./lmdb-addon.mjs");
+  check(missingCompiler());
+  progress("building lmdb's addon (c++)");
+  const temporary = `${addon}.${process.pid}.new`;
+  run("building lmdb's addon", "c++", [...prepareLmdbAddon(join(root, ".build", "lmdb")), "-o", temporary]);
+  renameSync(temporary, addon);
+}
+
+/** Builds lmdb's addon in a clone. Code that is not bundled loads it through a link in the lmdb package. */
+export async function buildLmdb() {
+  const { lmdbAddonInputs, lmdbDirectory } = await import("./lmdb-addon.mjs");
+  const addon = (await importAddonFiles()).lmdbAddonFile();
+  const sources = hashOf(lmdbAddonInputs());
+  if (!existsSync(addon) || !isStamped("lmdb", nativeStamp(addon, sources))) {
+    await compileLmdb(addon);
+    replaceFile(join(stampDirectory, "lmdb"), nativeStamp(addon, sources));
+  }
+  const link = join(lmdbDirectory(), "build", "Release", "lmdb.node");
+  if (existsSync(link)) return;
+  mkdirSync(dirname(link), { recursive: true });
+  rmSync(link, { force: true });
+  symlinkSync(relative(dirname(link), addon), link);
 }
 
 const defaultTargetDirectory = join(root, "native", "target");
@@ -378,6 +405,7 @@ export function reuseReleaseAddon(addon) {
 }
 
 async function buildNative() {
+  await buildLmdb();
   const addon = await findAddon();
   if (!reuseReleaseAddon(addon)) {
     check(missingRust(), missingCompiler());
@@ -540,11 +568,13 @@ function loads(addon) {
   }
 }
 
-/** Sets up an installed package: builds the addon if none loads, and records the path of Node.js in the commands. */
+/** Sets up an installed package: builds the addons unless they load, and records the path of Node.js in the commands. */
 async function setUpInstalled() {
-  const addon = await findAddon();
-  if (!loads(addon)) {
+  const { addonFile, lmdbAddonFile } = await importAddonFiles();
+  const addon = addonFile();
+  if (!loads(addon) || !loads(lmdbAddonFile())) {
     check(missingRust(), missingCompiler());
+    await compileLmdb(lmdbAddonFile());
     buildAddon(addon, "release");
     // The build directory takes half a gigabyte and is never reused.
     rmSync(defaultTargetDirectory, { recursive: true, force: true });

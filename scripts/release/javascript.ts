@@ -99,9 +99,7 @@ export function externalPackages(): Promise<Contents[]> {
     code.flatMap((text) => text.match(new RegExp(`(?<=\\(")${name}(/\\w+)?(?="\\))`, "g")) ?? []);
   // These are optional addons, without which their packages work too.
   const options = { external: ["@napi-rs/nice", "bufferutil", "utf-8-validate"] };
-  // lmdb is part of the bundles, which only look up its directory (see lmdb-addon.ts).
-  const packages = Object.keys(manifest.dependencies).filter((name) => name !== "lmdb");
-  const names = [...new Set(packages.flatMap(loadedModules))];
+  const names = [...new Set(Object.keys(manifest.dependencies).flatMap(loadedModules))];
   const require = createRequire(import.meta.url);
   return Promise.all([
     ...names.map((name) => bundle(require.resolve(name), `node_modules/${name}/index.js`, options)),

@@ -5,8 +5,15 @@ import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from "node:f
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { clientPackageName } from "./client-package.js";
-import { writeNpmPackages } from "./npm-packages.js";
-import { addonFile, addonPackage, addonPlatform, addonPlatforms, packageRoot } from "../../src/platform/base/index.js";
+import { writeNpmPackages, type Addons } from "./npm-packages.js";
+import {
+  addonFile,
+  lmdbAddonFile,
+  addonPackage,
+  addonPlatform,
+  addonPlatforms,
+  packageRoot,
+} from "../../src/platform/base/index.js";
 import { createTemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
 
 interface Manifest {
@@ -41,12 +48,16 @@ function addDependencies(): void {
 
 after(() => rmSync(directory, { recursive: true }));
 
+const emptyAddons: Addons = { own: Buffer.alloc(0), lmdb: Buffer.alloc(0) };
 const skip = addonPlatforms.includes(hostPlatform) ? false : `there is no release package for ${hostPlatform}`;
 
 describe("a release", { skip }, () => {
   before(() => {
-    const addons = new Map(addonPlatforms.map((platform) => [platform, Buffer.alloc(0)]));
-    writeNpmPackages(packages, addons.set(hostPlatform, readFileSync(addonFile())));
+    const addons = new Map(addonPlatforms.map((platform) => [platform, emptyAddons]));
+    writeNpmPackages(
+      packages,
+      addons.set(hostPlatform, { own: readFileSync(addonFile()), lmdb: readFileSync(lmdbAddonFile()) }),
+    );
     addDependencies();
   });
   test("has a package for each platform, which npm installs only on that platform", () => {
@@ -80,7 +91,7 @@ describe("a release", { skip }, () => {
   });
 
   test("rejects an addon for an unsupported platform", () => {
-    const addons = new Map([["plan9-mips", Buffer.alloc(0)]]);
+    const addons = new Map([["plan9-mips", emptyAddons]]);
     assert.throws(() => writeNpmPackages(join(directory, "other"), addons), /plan9-mips is not one of addonPlatforms/);
   });
 });

@@ -1,12 +1,14 @@
 /**
- * Builds the npm packages of a release. There is one package per platform with its native addon, and `etcd-ts`, which
+ * Builds the npm packages of a release. There is one package per platform with its native addons, and `etcd-ts`, which
  * lists those as optional dependencies so that users need no Rust toolchain. Publish the platform packages first.
  */
 import { chmodSync, cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { addonName, addonPackage, addonPlatforms } from "../../src/platform/base/index.js";
 import { clientPackageName, writeClientPackage } from "./client-package.js";
+import { licenseTextsIn } from "./components.js";
 import { jsonText, readJson, ReleaseError, root, run, writeFile, writeLicense } from "./host.js";
+import { buildLmdbAddon } from "./lmdb-addon.js";
 import { buildAddon } from "./native.js";
 import type { Release } from "./release.js";
 
@@ -21,6 +23,12 @@ interface Manifest {
   readonly optionalDependencies: Readonly<Record<string, string>>;
 }
 
+/** The binaries of one platform: our own addon, and our build of lmdb's. */
+export interface Addons {
+  readonly own: Uint8Array;
+  readonly lmdb: Uint8Array;
+}
+
 const manifest = readJson<Manifest>(join(root, "package.json"));
 
 const libcs: Readonly<Record<string, string>> = { gnu: "glibc", musl: "musl" };
@@ -30,7 +38,7 @@ function writeJson(path: string, value: unknown): void {
 }
 
 /** Writes the package for one platform, such as "linux-x64-gnu", and returns its name. */
-function packPlatform(target: string, platform: string, addon: Uint8Array): string {
+function packPlatform(target: string, platform: string, addons: Addons): string {
   if (!addonPlatforms.includes(platform)) throw new ReleaseError(`${platform} is not one of addonPlatforms`);
   const file = `${addonName}.${platform}.node`;
   const [os, cpu, abi] = platform.split("-");
@@ -40,17 +48,20 @@ function packPlatform(target: string, platform: string, addon: Uint8Array): stri
   writeJson(join(packageDir, "package.json"), {
     name,
     version: manifest.version,
-    description: `Native addon of ${manifest.name} for ${platform}`,
+    description: `Native addons of ${manifest.name} for ${platform}`,
     license: manifest.license,
     engines: manifest.engines,
     os: [os],
     cpu: [cpu],
     ...(libc === undefined ? {} : { libc: [libc] }),
     main: file,
-    files: [file, "NOTICE"],
+    files: [file, "lmdb.node", "NOTICE", "THIRD-PARTY-LICENSES.txt"],
   });
   writeLicense(packageDir);
-  writeFile(join(packageDir, file), addon);
+  writeFile(join(packageDir, file), addons.own);
+  writeFile(join(packageDir, "lmdb.node"), addons.lmdb);
+  const licenses = ["lmdb", "node-addon-api"].flatMap((each) => licenseTextsIn(join(root, "node_modules", each)));
+  writeFile(join(packageDir, "THIRD-PARTY-LICENSES.txt"), licenses.join("\n"));
   return name;
 }
 
@@ -84,17 +95,20 @@ function stripLocalNodePath(path: string): void {
   chmodSync(path, 0o755);
 }
 
-/** Writes each package to a directory in `target`. `addons` has the addon of each platform. */
-export function writeNpmPackages(target: string, addons: ReadonlyMap<string, Uint8Array>): void {
+/** Writes each package to a directory in `target`. `addons` has the binaries of each platform. */
+export function writeNpmPackages(target: string, addons: ReadonlyMap<string, Addons>): void {
   const platformPackages = [...addons].map(([platform, addon]) => packPlatform(target, platform, addon));
   packServer(target, platformPackages);
   writeClientPackage(join(target, clientPackageName));
 }
 
 export async function buildNpmPackages(release: Release): Promise<void> {
-  const addons = new Map<string, Uint8Array>();
+  const addons = new Map<string, Addons>();
   for (const architecture of release.options.architectures)
-    addons.set(`linux-${architecture.nodeName}-gnu`, await buildAddon(release, architecture));
+    addons.set(`linux-${architecture.nodeName}-gnu`, {
+      own: await buildAddon(release, architecture),
+      lmdb: await buildLmdbAddon(release, architecture),
+    });
   const staging = release.stagingDirectory("npm");
   writeNpmPackages(staging, addons);
   // npm records the modes, which were copied from the checkout.

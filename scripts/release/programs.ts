@@ -33,7 +33,7 @@ export const buildPrograms = oncePerArchitecture(async (release, architecture): 
     await bundles(release, architecture, node.path),
     ...(await externalPackages()),
     await bench(),
-    await lmdbAddon(release, architecture, node.path),
+    await lmdbAddon(release, architecture),
     await uwsAddon(architecture, node.abi),
   ];
   const components = contents.flatMap((each) => each.components);

@@ -116,7 +116,7 @@ test("on another platform the addon is built from source, and missing build tool
   const withoutRust = { ...env, PATH: bin, CARGO_HOME: bin };
   await assert.rejects(install("without-rust", foreign, withoutRust), ({ stderr }: { stderr: string }) => {
     assert.match(stderr, /Rust 1\.\d+ or newer \(rustc and cargo\) is needed .*https:\/\/rustup\.rs/);
-    assert.match(stderr, /A C compiler \(cc\) that can link programs is needed/);
+    assert.match(stderr, /C and C\+\+ compilers .* are needed/);
     return true;
   });
   await assertServes(await install("built", foreign));

@@ -15,12 +15,12 @@ export class MutatedTree {
   constructor(purpose: string, { forTests = false } = {}) {
     this.root = join(packageRoot(), ".build", `${purpose}-${process.pid}`);
     process.on("exit", this.remove);
-    const addon = relative(packageRoot(), addonFile());
-    mkdirSync(join(this.root, dirname(addon)), { recursive: true });
+    const addons = relative(packageRoot(), dirname(addonFile()));
+    mkdirSync(join(this.root, dirname(addons)), { recursive: true });
     const filter = (path: string): boolean => forTests || (!path.endsWith(".map") && !path.endsWith(".test.js"));
     const parts = forTests ? ["dist", "src", "test", "scripts", "tsconfig.json"] : ["dist/src", "dist/test/simulation"];
     for (const part of parts) cpSync(join(packageRoot(), part), join(this.root, part), { recursive: true, filter });
-    for (const part of ["package.json", "node_modules", addon]) {
+    for (const part of ["package.json", "node_modules", addons]) {
       if (existsSync(join(packageRoot(), part))) symlinkSync(join(packageRoot(), part), join(this.root, part));
     }
   }

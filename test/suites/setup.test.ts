@@ -113,7 +113,7 @@ describe("a fresh clone", () => {
       rust!,
       /^Rust 1\.89 or newer \(rustc and cargo\) is needed .*https:\/\/rustup\.rs .*the command again\.$/,
     );
-    assert.match(compiler!, /^A C compiler \(cc\) that can link programs is needed .*apt install gcc libc6-dev/);
+    assert.match(compiler!, /^C and C\+\+ compilers .* are needed .*apt install g\+\+/);
     assert.deepEqual(more, []);
     assert.ok(!existsSync(join(directory, "clone-20.19", ".build")), "no step was started");
   });
@@ -145,11 +145,11 @@ describe("tools", () => {
     assert.equal(missing("missingRust", rust("1.999.0")), "nothing\n");
   });
 
-  test("a C compiler that is missing or cannot link is reported", () => {
-    for (const tools of [{}, { cc: "echo 'cannot find crt1.o' >&2; exit 1" }]) {
-      assert.match(missing("missingCompiler", tools), /^A C compiler \(cc\) that can link programs is needed/);
+  test("a compiler that is missing or cannot link is reported", () => {
+    for (const tools of [{}, { cc: "exit 0" }, { cc: "echo 'cannot find crt1.o' >&2; exit 1", "c++": "exit 0" }]) {
+      assert.match(missing("missingCompiler", tools), /^C and C\+\+ compilers .* are needed/);
     }
-    assert.equal(missing("missingCompiler", { cc: "exit 0" }), "nothing\n");
+    assert.equal(missing("missingCompiler", { cc: "exit 0", "c++": "exit 0" }), "nothing\n");
   });
 });
 

@@ -52,6 +52,12 @@ write("dist/bundle/compiled-for", process.version);
 write("native/Cargo.toml", 'rust-version = "1.89"');
 write("native/addon/lib.rs", "first");
 write("tools/cc", "#!/bin/sh\n");
+write("tools/c++", '#!/bin/sh\nfor output; do :; done; : > "$output"');
+write(
+  "scripts/lmdb-addon.mjs",
+  `export const [lmdbAddonInputs, prepareLmdbAddon] = [() => [], () => []];
+  export const lmdbDirectory = () => ${JSON.stringify(join(project, "node_modules", "lmdb"))};`,
+);
 write("tools/rustc", "#!/bin/sh\necho rustc 1.999.0\n");
 // The fake addon consists of the name of the profile and the Rust source.
 write(

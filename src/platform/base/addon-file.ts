@@ -1,5 +1,5 @@
 /**
- * Locates the package root and the native addon. This file imports none of our other modules, so that scripts/setup.mjs
+ * Locates the package root and the native addons. This file imports none of our other modules, so that scripts/setup.mjs
  * can use it in a package that has no addon.
  */
 import { existsSync, readFileSync } from "node:fs";
@@ -62,4 +62,9 @@ export function packageRoot(): string {
 /** Returns the path at which a local build puts the addon. */
 export function addonFile(): string {
   return join(packageRoot(), "native", "addon", `${addonName}.${addonPlatform()}.node`);
+}
+
+/** Returns the path at which a local build puts our build of lmdb's addon (scripts/lmdb-addon.mjs). */
+export function lmdbAddonFile(): string {
+  return join(packageRoot(), "native", "addon", `lmdb.${addonPlatform()}.node`);
 }

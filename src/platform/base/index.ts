@@ -21,6 +21,7 @@ export {
   addonPackage,
   addonPlatform,
   addonPlatforms,
+  lmdbAddonFile,
   packageRoot,
 } from "./addon-file.js";
 export { AlarmBoard } from "./alarm-board.js";

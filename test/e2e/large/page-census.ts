@@ -14,6 +14,8 @@ const nodeFlags = { overflow: 1, tree: 2 } as const;
 const metaAt = { pageBytes: 48, freeTree: 48, flags: 52, mainTree: 96, lastPage: 144, transaction: 152 } as const;
 /** Offset of the root's page number within a tree's descriptor. */
 const rootAt = 40;
+/** Key of the first part of the bitmap of free pages. See native/lmdb/free-space.c. */
+const regionKey = 1n << 62n;
 const states = { unseen: 0, used: 1, free: 2 } as const;
 
 export interface Census {
@@ -27,6 +29,8 @@ export interface Census {
   readonly rootPage: number;
   /** File offsets of the free list's entries that stand for a single page. */
   readonly freeEntryOffsets: readonly number[];
+  /** File offsets of the parts of the bitmap of free pages. */
+  readonly regionOffsets: readonly number[];
 }
 
 const u64 = (bytes: Buffer, at: number): number => Number(bytes.readBigUInt64LE(at));
@@ -37,8 +41,9 @@ const read = (fd: number, at: number, length: number): Buffer => {
   return bytes;
 };
 
-/** The location of a leaf's value in the file. */
+/** A record of the tree of free pages: its key, and the location of its value in the file. */
 interface Extent {
+  readonly key: bigint;
   readonly at: number;
   readonly length: number;
 }
@@ -61,7 +66,10 @@ class CensusTaker {
     const freeLists: Extent[] = [];
     this.#walkTree(this.#meta.subarray(metaAt.mainTree));
     this.#walkTree(this.#meta.subarray(metaAt.freeTree), freeLists);
-    for (const list of freeLists) this.#markFree(list);
+    for (const list of freeLists) {
+      if (list.key < regionKey) this.#markFree(list);
+      else this.#markFreeRegion(list);
+    }
     const count = (state: number): number => this.#states.reduce((sum, each) => sum + Number(each === state), 0);
     return {
       pageBytes: this.#pageBytes,
@@ -71,6 +79,7 @@ class CensusTaker {
       leaked: count(states.unseen),
       rootPage: u64(this.#meta, metaAt.mainTree + rootAt),
       freeEntryOffsets: this.#freeEntryOffsets,
+      regionOffsets: freeLists.filter(({ key }) => key >= regionKey).map(({ at }) => at + 8),
     };
   }
 
@@ -94,9 +103,9 @@ class CensusTaker {
       } else if (flags === nodeFlags.overflow) {
         const first = u64(page, valueAt);
         this.#mark(first, this.#readPage(first, headerBytes).readUInt32LE(20), states.used);
-        values?.push({ at: first * this.#pageBytes + headerBytes, length });
+        values?.push({ key: page.readBigUInt64LE(node + 8), at: first * this.#pageBytes + headerBytes, length });
       } else {
-        values?.push({ at: number * this.#pageBytes + valueAt, length });
+        values?.push({ key: page.readBigUInt64LE(node + 8), at: number * this.#pageBytes + valueAt, length });
       }
     }
   }
@@ -119,6 +128,13 @@ class CensusTaker {
       this.#mark(entry, run, states.free);
       run = 1;
     }
+  }
+
+  #markFreeRegion({ key, at, length }: Extent): void {
+    const bitmap = read(this.#fd, at + 8, length - 8);
+    const first = Number(key - regionKey) * 8 * bitmap.length;
+    for (let bit = 0; bit < 8 * bitmap.length; bit++)
+      if (((bitmap[bit >> 3]! >> (bit % 8)) & 1) !== 0) this.#mark(first + bit, 1, states.free);
   }
 
   #mark(first: number, count: number, state: number): void {

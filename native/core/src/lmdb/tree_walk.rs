@@ -481,12 +481,22 @@ impl<'f> TreeWalker<'f> {
         Ok(())
     }
 
-    /// Checks the tree of free pages. Its values are lists of page numbers. A negative number −n before a page number
-    /// denotes n consecutive pages, and zeros are unused slots.
+    /// Checks the tree of free pages. native/lmdb/free-space.c describes its records.
     pub fn check_free_pages(&mut self, tree: &Tree) -> Result<(), LmdbError> {
         let mut free: Vec<(u64, u64)> = Vec::new();
-        self.tree("free pages", tree, &mut |_, node| {
-            parse_free_list(node.value, &mut free)
+        let (last_page, mut previous_key) = (self.last_page, None);
+        self.tree("free pages", tree, &mut |key, node| {
+            let key = key.try_into().ok().map(u64::from_le_bytes);
+            let Some(key) = key.filter(|&key| previous_key.replace(key) < Some(key)) else {
+                return corrupt(UNDECODABLE_FREE_LIST);
+            };
+            match key.checked_sub(REGION_KEY) {
+                None => parse_free_list(node.value, &mut free),
+                Some(region) if region <= last_page / REGION_PAGES as u64 => {
+                    parse_free_region(region * REGION_PAGES as u64, node.value, &mut free)
+                }
+                Some(_) => corrupt(UNDECODABLE_FREE_LIST),
+            }
         })?;
         for (first, count) in free {
             let end = first.saturating_add(count);
@@ -511,12 +521,36 @@ fn duplicate_page_error<T>(page: u64) -> Result<T, LmdbError> {
     corrupt(format!("page {page} is used twice"))
 }
 
+/// Key of the first part of the bitmap of free pages, and the number of pages in each part.
+const REGION_KEY: u64 = 1 << 62;
+const REGION_PAGES: usize = 4096;
+
+const UNDECODABLE_FREE_LIST: &str = "the free list cannot be decoded";
+
+fn parse_free_region(
+    start: u64,
+    value: &[u8],
+    free: &mut Vec<(u64, u64)>,
+) -> Result<(), LmdbError> {
+    if value.len() != 8 + REGION_PAGES / 8 {
+        return corrupt(UNDECODABLE_FREE_LIST);
+    }
+    for bit in (0..REGION_PAGES).filter(|bit| value[8 + bit / 8] >> (bit % 8) & 1 != 0) {
+        let page = start + bit as u64;
+        match free.last_mut() {
+            Some((first, count)) if first.checked_add(*count) == Some(page) => *count += 1,
+            _ => free.push((page, 1)),
+        }
+    }
+    Ok(())
+}
+
 fn parse_free_list(value: &[u8], free: &mut Vec<(u64, u64)>) -> Result<(), LmdbError> {
     if value.len() < 8
         || !value.len().is_multiple_of(8)
         || u64_at(value, 0) > (value.len() / 8 - 1) as u64
     {
-        return corrupt("the free list cannot be decoded");
+        return corrupt(UNDECODABLE_FREE_LIST);
     }
     let mut count = 1;
     for i in 1..=u64_at(value, 0) as usize {

@@ -1,0 +1,96 @@
+/**
+ * Describes how to compile lmdb's addon from the sources in its package, with our page allocator
+ * (native/lmdb/free-space.c). The setup and the release use it with their own compilers.
+ *
+ * Like setup.mjs, this file is plain JavaScript and imports only built-in modules.
+ */
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+
+const thisFile = fileURLToPath(import.meta.url);
+const allocator = join(dirname(thisFile), "..", "native", "lmdb", "free-space.c");
+
+/** Returns the directory of the installed lmdb package. */
+export const lmdbDirectory = () => join(dirname(createRequire(thisFile).resolve("lmdb")), "..");
+
+/** Returns the files whose contents determine the addon. */
+export const lmdbAddonInputs = () => [thisFile, allocator, join(lmdbDirectory(), "package.json")];
+
+/** The changes to mdb.c. Each replaces the text from `from` up to, but not including, `to`. Without `to`, it inserts. */
+const edits = [
+  { from: "MDB_pgstate\tme_pgstate;", text: "struct FreeSpace *me_free_space;" },
+  { from: "const static int MAX_SCAN_SEGMENT", text: '#include "free-space.c"' },
+  {
+    from: "unsigned empty_entries = 0;",
+    to: "/* Use new pages from the map when nothing suitable",
+    text: `if ((rc = free_space_take(txn, num, &pgno))) goto fail;
+      if ((i = pgno != NO_PAGE)) goto search_done;`,
+  },
+  {
+    from: "ssize_t reserved_space;",
+    to: "#if MDB_RPAGE_CACHE\nstatic int mdb_rpage_decrypt(MDB_env *env, MDB_ID3 *id3, int rem, int numpgs);",
+    text: "return free_space_save(txn); }",
+  },
+  { from: "/* me_pgstate: */", text: "free_space_end(txn, (mode & MDB_END_OPMASK) == MDB_END_COMMITTED);" },
+  { from: "free(env->me_txn0);", text: "free_space_close(env);" },
+];
+
+function onlyIndexOf(source, text) {
+  const index = source.indexOf(text);
+  if (index !== -1 && index === source.lastIndexOf(text)) return index;
+  throw new Error(`lmdb's mdb.c must contain ${JSON.stringify(text)} exactly once`);
+}
+
+const edited = (source, { from, to = from, text }) =>
+  `${source.slice(0, onlyIndexOf(source, from))}${text}\n${source.slice(onlyIndexOf(source, to))}`;
+
+/** The settings of lmdb's binding.gyp and of node-gyp, for the variant that uses only Node-API. */
+const flags = [
+  "-DMDB_MAXKEYSIZE=0",
+  "-DNAPI_DISABLE_CPP_EXCEPTIONS",
+  "-DNODE_GYP_MODULE_NAME=lmdb",
+  "-DBUILDING_NODE_EXTENSION",
+  "-D_FILE_OFFSET_BITS=64",
+  "-O2",
+  "-w",
+  "-fPIC",
+  "-fvisibility=hidden",
+  "-fno-strict-aliasing",
+  "-fno-exceptions",
+  "-pthread",
+  "-shared",
+  ...(process.platform === "darwin" ? ["-undefined", "dynamic_lookup"] : ["-DMDB_USE_ROBUST"]),
+];
+
+/** Writes the generated sources to `directory`, and returns the C++ compiler's arguments, except for the output. */
+export function prepareLmdbAddon(directory) {
+  const lmdb = lmdbDirectory();
+  const [liblmdb, lz4] = ["lmdb/libraries/liblmdb", "lz4/lib"].map((path) => join(lmdb, "dependencies", path));
+  const cppSources = readdirSync(join(lmdb, "src")).filter((name) => name.endsWith(".cpp"));
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, "mdb.c"), edits.reduce(edited, readFileSync(join(liblmdb, "mdb.c"), "utf8")));
+  // As one unit, they compile several times faster.
+  writeFileSync(
+    join(directory, "addon.cpp"),
+    cppSources
+      .sort()
+      .map((name) => `#include "${name}"\n`)
+      .join(""),
+  );
+  // One source includes this header, which is not part of Node-API, but uses nothing from it.
+  writeFileSync(join(directory, "node_version.h"), "");
+  const includes = [
+    directory,
+    dirname(allocator),
+    join(lmdb, "src"),
+    liblmdb,
+    lz4,
+    dirname(createRequire(join(lmdb, "package.json")).resolve("node-addon-api")),
+    createRequire(thisFile)("node-api-headers").include_dir,
+  ];
+  const cSources = [join(directory, "mdb.c"), join(liblmdb, "midl.c"), join(liblmdb, "chacha8.c"), join(lz4, "lz4.c")];
+  const sources = [join(directory, "addon.cpp"), ...cSources.flatMap((path) => ["-xc", path])];
+  return [...flags, ...includes.map((path) => `-I${path}`), ...sources];
+}
