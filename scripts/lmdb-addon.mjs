@@ -53,7 +53,7 @@ const flags = [
   "-DNODE_GYP_MODULE_NAME=lmdb",
   "-DBUILDING_NODE_EXTENSION",
   "-D_FILE_OFFSET_BITS=64",
-  "-O2",
+  "-O3",
   "-w",
   "-fPIC",
   "-fvisibility=hidden",

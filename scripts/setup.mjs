@@ -59,7 +59,7 @@ export function run(step, command, args, env = process.env) {
 
 // Prerequisites. Each `missing…` function returns a message with the problem and its fix, or undefined.
 
-/** Minimum glibc version, required by addons that were built against it. */
+/** Minimum glibc version for a source build. The release archives need only 2.28. */
 const glibcMin = "2.34";
 
 function missingNode() {

@@ -55,7 +55,12 @@ const keyOf = (n: number): Buffer =>
   Buffer.from(`/registry/pods/namespace-${n % 1000}/pod-${(Math.imul(n, 0x9e3779b1) >>> 0).toString(16)}`);
 
 const urlOf = (port: number): string => `http://127.0.0.1:${port}`;
-const dbPathOf = ({ options }: Member): string => join(options.dataDir, "member", "snap", "db");
+const dbPathIn = (dataDir: string): string => join(dataDir, "member", "snap", "db");
+const dbPathOf = ({ options }: Member): string => dbPathIn(options.dataDir);
+
+/** Evicts a file from the page cache. A step that only reads it then needs the disk at either size. */
+const evict = (path: string): Promise<unknown> =>
+  run("dd", [`of=${path}`, "oflag=nocache", "conv=notrunc,fdatasync", "count=0"]);
 
 async function call<Request, Response>(
   { port }: Member,
@@ -103,6 +108,7 @@ class SizedRun {
       await this.meter.measure("load", () => this.#load());
       console.log(`${this.#keys} keys, in a file of ${statSync(dbPathOf(this.#member)).size} bytes`);
       const revision = this.#acknowledgedRevision;
+      await evict(dbPathOf(this.#member));
       const hash = await this.meter.measure("hash", () => hashOf(this.#member, revision));
       await this.#killAndRestart();
       assert.equal(await this.#saveSnapshot(revision), hash, "the hash of the snapshot");
@@ -197,8 +203,7 @@ class SizedRun {
       await waitFor("updates are acknowledged", [this.#member], async () => this.#acknowledgedRevision >= goal);
       await this.#member.kill();
     });
-    // Evicts the file from the page cache, as a reboot would.
-    await run("dd", [`of=${dbPathOf(this.#member)}`, "oflag=nocache", "conv=notrunc,fdatasync", "count=0"]);
+    await evict(dbPathOf(this.#member));
     this.#member = await this.meter.measure("cold restart after kill -9", () => this.#start("first"));
     const everything = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0), countOnly: true };
     const { count, header } = await call(this.#member, kvRpc.Range, everything);
@@ -279,6 +284,7 @@ class SizedRun {
     const [backup, dataDir] = [join(this.#dir, "backup"), join(this.#dir, "restored")];
     await this.meter.measure("restore", () => tool("etcdutl", "snapshot", "restore", backup, `--data-dir=${dataDir}`));
     await rm(backup, { recursive: true });
+    await evict(dbPathIn(dataDir));
     const restored = await this.meter.measure("first start after the restore", () => this.#start("restored"));
     assert.equal(await revisionOf(restored), revision);
     assert.equal(await hashOf(restored, revision), hash, "the hash of the restored member");
