@@ -9,6 +9,9 @@ import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
+/** The version whose internals the edits below and src/storage/backend/lmdb-native.ts rely on. */
+const lmdbVersion = "3.5.9";
+
 const thisFile = fileURLToPath(import.meta.url);
 const allocator = join(dirname(thisFile), "..", "native", "lmdb", "free-space.c");
 
@@ -67,6 +70,9 @@ const flags = [
 /** Writes the generated sources to `directory`, and returns the C++ compiler's arguments, except for the output. */
 export function prepareLmdbAddon(directory) {
   const lmdb = lmdbDirectory();
+  const { version } = JSON.parse(readFileSync(join(lmdb, "package.json"), "utf8"));
+  if (version !== lmdbVersion)
+    throw new Error(`lmdb ${version} is installed, but exactly version ${lmdbVersion} is required`);
   const [liblmdb, lz4] = ["lmdb/libraries/liblmdb", "lz4/lib"].map((path) => join(lmdb, "dependencies", path));
   const cppSources = readdirSync(join(lmdb, "src")).filter((name) => name.endsWith(".cpp"));
   mkdirSync(directory, { recursive: true });
