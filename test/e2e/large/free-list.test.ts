@@ -43,7 +43,7 @@ const fileBytesMax = 1280 * mib;
 /** Number of bytes written by which long stalls and long compactions have coincided several times. */
 const settlingBytes = 20_480 * mib;
 /** Later coincidences can still be worse, so the file may grow by this factor. */
-const lateGrowthMax = 1.2;
+const lateGrowthMax = 1.1;
 
 /** The values of keys. A deleted key has the value undefined. */
 type Values = Map<string, Buffer | undefined>;
