@@ -191,7 +191,7 @@ const STEP_BYTES: usize = 1 << 18;
 /// Copies the records of a bbolt file into a new LMDB file, or only validates them.
 #[napi]
 pub struct RecordLoader {
-    from: BboltReader,
+    from: Option<BboltReader>,
     into: Option<BulkLoader>,
     value_bytes: usize,
 }
@@ -213,7 +213,7 @@ impl RecordLoader {
             .map(|path| BulkLoader::open(Path::new(&path)))
             .transpose();
         Ok(RecordLoader {
-            from,
+            from: Some(from),
             into: into.map_err(|error| Error::from_reason(error.to_string()))?,
             value_bytes: 0,
         })
@@ -223,6 +223,7 @@ impl RecordLoader {
     /// read.
     #[napi]
     pub fn read(&mut self) -> Result<u32> {
+        let from = self.from.as_mut().ok_or_else(loader_closed)?;
         let into = &mut self.into;
         let mut visit = |key: &[u8], value: &[u8]| match into {
             Some(load) => {
@@ -233,7 +234,7 @@ impl RecordLoader {
         };
         let mut done = 0;
         while done < STEP_BYTES {
-            match self.from.read(&mut visit).map_err(Error::from_reason)? {
+            match from.read(&mut visit).map_err(Error::from_reason)? {
                 0 => break,
                 bytes => done += bytes,
             }
@@ -244,6 +245,7 @@ impl RecordLoader {
     /// Completes the LMDB file after all records have been read, and returns their summary.
     #[napi]
     pub fn finish(&mut self) -> Result<LoadedRecords> {
+        let last_main = self.from.as_ref().ok_or_else(loader_closed)?.last_main();
         let digest = match self.into.take().map(BulkLoader::finish).transpose() {
             Ok(digest) => digest.unwrap_or_default(),
             Err(error) => return Err(Error::from_reason(error.to_string())),
@@ -252,13 +254,18 @@ impl RecordLoader {
             count: digest.count as f64,
             checksums: digest.sum as f64,
             value_bytes: self.value_bytes as f64,
-            last_main: self.from.last_main() as f64,
+            last_main: last_main as f64,
         })
     }
 
-    /// Closes the LMDB file.
+    /// Closes both files.
     #[napi]
     pub fn close(&mut self) {
+        self.from = None;
         self.into = None;
     }
+}
+
+fn loader_closed() -> Error {
+    Error::from_reason("record loader is closed")
 }

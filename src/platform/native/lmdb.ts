@@ -79,7 +79,7 @@ export interface RecordLoader {
   read(): number;
   /** Commits the records after all have been read. They become durable with LMDB's next sync. */
   finish(): LoadedRecords;
-  /** Closes the LMDB file. */
+  /** Closes both files. */
   close(): void;
 }
 

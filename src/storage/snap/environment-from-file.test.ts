@@ -1,13 +1,13 @@
-/** Tests that LMDB can keep modifying the pages into which native code loaded records directly. */
+/** Tests copying a bbolt file into a new environment, whose pages native code writes directly. */
 import assert from "node:assert/strict";
-import { statSync, writeFileSync } from "node:fs";
+import { readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { BoltFile, runToCompletion } from "../bolt/index.js";
 import { checkEnvironment, LmdbBackend, lmdbBackendDefaults, PinnedReader, type Backend } from "../backend/index.js";
-import { copyFile, environmentBytesOf, SnapshotFileWriter } from "./index.js";
+import { checkSnapshotFile, copyFile, environmentBytesOf, SnapshotFileWriter } from "./index.js";
 
 const seed = Number(process.env["SEED"] ?? 5);
 const records = 6000;
@@ -43,20 +43,52 @@ function put(backend: Backend, main: number, length: number): void {
   backend.endEntry(main, 1);
 }
 
+/** Writes the database as a bbolt file, and returns that file's path. */
+async function writeSnapshotOf(dbPath: string): Promise<string> {
+  const reader = new PinnedReader(dbPath);
+  const read = reader.pin();
+  const writer = new SnapshotFileWriter(read);
+  const path = `${dbPath}.snapshot`;
+  const chunks = [...writer.write(runToCompletion(writer.size()))].filter((chunk) => chunk !== null);
+  writeFileSync(path, Buffer.concat(chunks));
+  read.release();
+  await reader.close();
+  return path;
+}
+
+function isOpen(path: string): boolean {
+  const { ino } = statSync(path);
+  return readdirSync("/proc/self/fd").some(
+    (fd) => statSync(`/proc/self/fd/${fd}`, { throwIfNoEntry: false })?.ino === ino,
+  );
+}
+
+// A file that stays open keeps its disk space after it is removed. On NFS and FUSE, its directory cannot be removed.
+test("checking and copying a file leave it closed", async (t) => {
+  const dir = temporaryDirOf(t);
+  const source = open(join(dir, "source"));
+  put(source, 2, 10);
+  await source.flush();
+  const path = await writeSnapshotOf(join(dir, "source"));
+  await source.close();
+
+  checkSnapshotFile(path, { index: 2, term: 1 });
+  assert.equal(isOpen(path), false, "after the check");
+  const from = BoltFile.open(path);
+  const { into } = await copyFile({ from, dbPath: join(dir, "copy"), quotaBytes: 0 });
+  into.close();
+  assert.equal(isOpen(path), true);
+  from.close();
+  assert.equal(isOpen(path), false, "after the copy");
+});
+
 test("LMDB can keep writing to a copied environment, with records of any length", async (t) => {
   const dir = temporaryDirOf(t);
   const prng = new SeededPrng(seed);
   const source = open(join(dir, "source"));
   for (let main = 2; main < records; main++) put(source, main, lengthOf(prng));
   await source.flush();
-  const reader = new PinnedReader(join(dir, "source"));
-  const read = reader.pin();
-  const writer = new SnapshotFileWriter(read);
-  const path = join(dir, "file");
-  const chunks = [...writer.write(runToCompletion(writer.size()))].filter((chunk) => chunk !== null);
-  writeFileSync(path, Buffer.concat(chunks));
-  read.release();
-  await reader.close();
+  const path = await writeSnapshotOf(join(dir, "source"));
 
   const dbPath = join(dir, "copy");
   const from = BoltFile.open(path);

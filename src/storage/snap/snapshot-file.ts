@@ -159,7 +159,11 @@ export function loadNextRecords(load: RecordLoader): number {
 
 function checkRecords(file: BoltFile): void {
   const load = loadFrom(file, null);
-  while (loadNextRecords(load) > 0);
+  try {
+    while (loadNextRecords(load) > 0);
+  } finally {
+    load.close();
+  }
 }
 
 /** Throws `SnapshotFileError` if an entry could not be stored and read back. */
