@@ -299,6 +299,7 @@ pub struct VerificationBounds {
     pub sub: f64,
     pub records: f64,
     pub bytes: f64,
+    pub is_background: Option<bool>,
 }
 
 /// Verifies records on a reader thread, one run of them at a time.
@@ -334,7 +335,11 @@ impl RecordVerifier {
             bytes_max: bounds.bytes as usize,
             output: self.summaries.clone(),
         };
-        reads::submit(Box::new(verification), number, find_mailbox(mailbox)?);
+        let submit = match bounds.is_background {
+            Some(true) => reads::submit_background,
+            _ => reads::submit,
+        };
+        submit(Box::new(verification), number, find_mailbox(mailbox)?);
         Ok(())
     }
 

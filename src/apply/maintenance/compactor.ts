@@ -264,7 +264,7 @@ export class Compactor {
     for (;;) {
       if (!this.#mayRun(epoch) || (compaction === null && store.pendingCompactions.length > 0)) return false;
       const limits = { ...slice, records: Math.min(slice.records, this.#batchLimit - batch.records) };
-      const records = await backend.verifyRecords(position, limits);
+      const records = await backend.verifyRecords(position, { ...limits, isBackground: true });
       if (!(await this.#waitForTurn(epoch))) return false;
       const startedAt = clock.now();
       for (const record of records) {

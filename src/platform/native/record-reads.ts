@@ -124,6 +124,7 @@ interface VerificationBounds {
   readonly sub: number;
   readonly records: number;
   readonly bytes: number;
+  readonly isBackground?: boolean;
 }
 
 /** See `RecordReads.verify`. It keeps its buffers for the next read. */

@@ -64,6 +64,11 @@ export interface ScanLimits {
   readonly bytes: number;
 }
 
+export interface VerifyOptions extends ScanLimits {
+  /** Whether the read yields the CPU to requests, even if that delays it. */
+  readonly isBackground?: boolean;
+}
+
 /** Sizes as etcd reports them. `total` and `inUse` exclude the padding of large values; see sizes.ts. */
 export interface BackendSizes {
   /** Size of the file's pages in bytes, excluding those reserved for LMDB's own use (dbSize). */
@@ -149,7 +154,7 @@ export interface Backend {
    * Like `scanRecords`, but waits for the disk and verifies the values on another thread. Covers at least the records that
    * are flushed, and resolves to none at the end. Rejects with `StoreCorruptError`.
    */
-  verifyRecords(position: ScanPosition, limits: ScanLimits): Promise<RecordSummary[]>;
+  verifyRecords(position: ScanPosition, options: VerifyOptions): Promise<RecordSummary[]>;
 
   /**
    * Ends a Raft entry. All changes since the previous call are its effects, and reach the disk together with `index`,

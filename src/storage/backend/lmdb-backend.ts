@@ -18,6 +18,7 @@ import type {
   RecordVisitor,
   ScanLimits,
   ScanPosition,
+  VerifyOptions,
 } from "./backend.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, buckets, metaKey, type SmallBucket } from "./bucket.js";
@@ -327,11 +328,11 @@ export class LmdbBackend implements Backend {
     return this.#queue.scan(position, limits, visitor);
   }
 
-  async verifyRecords(position: ScanPosition, limits: ScanLimits): Promise<RecordSummary[]> {
+  async verifyRecords(position: ScanPosition, options: VerifyOptions): Promise<RecordSummary[]> {
     const pin = this.pinRecords();
-    if (pin === undefined) return summarizeRecords(this, position, limits);
+    if (pin === undefined) return summarizeRecords(this, position, options);
     try {
-      return await verifyOnReaderThread(this.reads, pin.state, position, limits);
+      return await verifyOnReaderThread(this.reads, pin.state, position, options);
     } finally {
       pin.release();
     }

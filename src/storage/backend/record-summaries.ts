@@ -1,6 +1,6 @@
 /** Implements `Backend.verifyRecords`, on a reader thread or on the calling one. */
 import type { RecordReads, RecordSnapshot, RecordSummary } from "../../platform/native/index.js";
-import type { Backend, ScanLimits, ScanPosition } from "./backend.js";
+import type { Backend, ScanLimits, ScanPosition, VerifyOptions } from "./backend.js";
 import { checksumOf, corruptionError } from "./checks.js";
 import { tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
 
@@ -32,9 +32,9 @@ export async function verifyOnReaderThread(
   reads: RecordReads,
   state: RecordSnapshot,
   position: ScanPosition,
-  limits: ScanLimits,
+  options: VerifyOptions,
 ): Promise<RecordSummary[]> {
-  const records = await reads.verify(state, { ...position, ...limits }).catch((error: unknown) => {
+  const records = await reads.verify(state, { ...position, ...options }).catch((error: unknown) => {
     throw corruptionError((error as Error).message);
   });
   const last = records.at(-1);

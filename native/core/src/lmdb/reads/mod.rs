@@ -9,6 +9,7 @@
 //! the main and sub revision of a corrupt or missing record (both 0 on success).
 //!
 //! Prefetches of single records have their own pool, because they block on the disk and a client is waiting for each.
+//! Background reads have one thread, which never runs at normal priority.
 
 mod hash;
 mod prefetch;
@@ -42,6 +43,9 @@ const THREADS_MAX: usize = 8;
 const NICENESS: i32 = 10;
 /// How long reads run at normal priority after a reader thread was starved, as it is on a busy host.
 const PROMOTION: Duration = Duration::from_secs(30);
+/// Niceness of the thread for background reads. It gets a quarter of the CPU time of a competing thread, which is enough
+/// on a busy host.
+const BACKGROUND_NICENESS: i32 = 6;
 /// Number of prefetch threads, and so the maximum of concurrent disk reads.
 const PREFETCH_THREADS: usize = 8;
 
@@ -75,22 +79,30 @@ struct Task {
     queued_at: Instant,
 }
 
+/// How the threads of a pool are scheduled. Except for `Normal`, the threads of the request pipeline can preempt them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Priority {
+    Normal,
+    Batch,
+    Background,
+    LowUntilStarved,
+}
+
 struct ThreadPool {
     name: &'static str,
     target_size: fn() -> usize,
-    niceness: Option<i32>,
-    /// Whether the threads compute for long enough that those of the request pipeline must be able to preempt them.
-    is_batch: bool,
+    priority: Priority,
     count: AtomicUsize,
     tasks: Mutex<VecDeque<Task>>,
     task_available: Condvar,
 }
 
-static READERS: ThreadPool = ThreadPool::new("read", thread_count, Some(NICENESS), true);
+static READERS: ThreadPool = ThreadPool::new("read", thread_count, Priority::LowUntilStarved);
 /// Separate threads, because a thread cannot regain its priority.
-static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_count, None, true);
+static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_count, Priority::Batch);
 static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
-static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, None, false);
+static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, Priority::Normal);
+static BACKGROUND: ThreadPool = ThreadPool::new("read-background", || 1, Priority::Background);
 
 /// Queues a read. On completion, `completions` receives `number` and the result.
 pub fn submit(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
@@ -106,6 +118,11 @@ pub fn submit(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
 
 fn is_promoted() -> bool {
     lock(&PROMOTED_UNTIL).is_some_and(|until| Instant::now() < until)
+}
+
+/// Queues a read for a compaction or a periodic check. Completion is reported as for `submit`.
+pub fn submit_background(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
+    BACKGROUND.submit(Task::new(read, number, completions));
 }
 
 /// Queues a prefetch. Completion is reported as for `submit`.
@@ -124,17 +141,11 @@ fn thread_count() -> usize {
 }
 
 impl ThreadPool {
-    const fn new(
-        name: &'static str,
-        target_size: fn() -> usize,
-        niceness: Option<i32>,
-        is_batch: bool,
-    ) -> Self {
+    const fn new(name: &'static str, target_size: fn() -> usize, priority: Priority) -> Self {
         Self {
             name,
             target_size,
-            niceness,
-            is_batch,
+            priority,
             count: AtomicUsize::new(0),
             tasks: Mutex::new(VecDeque::new()),
             task_available: Condvar::new(),
@@ -156,8 +167,8 @@ impl ThreadPool {
     }
 
     /// Runs tasks at low priority, and moves them to `PROMOTED_READERS` while that starves them.
-    fn work_at_low_priority(&self, niceness: i32) -> ! {
-        priority::lower_priority(niceness);
+    fn work_at_low_priority(&self) -> ! {
+        priority::lower_priority(NICENESS);
         let mut meter = StarvationMeter::default();
         let mut idle_since = Instant::now();
         loop {
@@ -180,11 +191,13 @@ impl ThreadPool {
         let target_size = (self.target_size)();
         for number in 1..=target_size {
             let work = move || {
-                if self.is_batch {
+                if self.priority != Priority::Normal {
                     priority::schedule_as_batch(0);
                 }
-                if let Some(niceness) = self.niceness {
-                    self.work_at_low_priority(niceness);
+                match self.priority {
+                    Priority::Normal | Priority::Batch => {}
+                    Priority::Background => priority::lower_priority(BACKGROUND_NICENESS),
+                    Priority::LowUntilStarved => self.work_at_low_priority(),
                 }
                 loop {
                     self.next().run(self);
@@ -284,5 +297,22 @@ mod tests {
         submit(Box::new(read), 0, Mailbox::open(64));
         end.recv_timeout(Duration::from_secs(300))
             .expect("the read ends");
+    }
+
+    struct NicenessProbe(Sender<i32>);
+
+    impl Read for NicenessProbe {
+        fn read(&self) -> Result<ReadStep, CorruptRecord> {
+            self.0.send(priority::niceness()).expect("the test waits");
+            Ok(ReadStep::Detached)
+        }
+    }
+
+    #[test]
+    fn a_background_read_runs_at_reduced_priority() {
+        let (sender, niceness) = channel();
+        submit_background(Box::new(NicenessProbe(sender)), 0, Mailbox::open(64));
+        let expected = (priority::niceness() + BACKGROUND_NICENESS).min(19);
+        assert_eq!(niceness.recv(), Ok(expected));
     }
 }
