@@ -555,6 +555,7 @@ function newWatches(
     fragmentBytesMax: (init.maxRequestBytes ?? maxRequestBytes) + grpcOverheadBytes,
     progressIntervalMs: init.watchProgressNotifyIntervalMs || progressIntervalMs,
     after: after ?? (() => {}),
+    majorPageFaults: dependencies.majorPageFaults,
   });
 }
 

@@ -15,6 +15,7 @@ import {
   encodeTxnRequest,
   rangeOp,
   type RangeRequestInit,
+  type TxnRequestInit,
 } from "../../proto/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
@@ -119,9 +120,12 @@ test("small ranges and read-only transactions are deferred too, but not large ra
   assert.deepEqual(sendRanges(harness, [{ ...range, limit: 20 }]), []);
   harness.accept(callRecord(2, txnMethod!, encodeTxnRequest({ success: [rangeOp({ key: keyOf(5) })] })));
   assert.equal(harness.calls.prefetcher.pending, 21);
+  const nest = (value: TxnRequestInit): TxnRequestInit => ({ failure: [{ request: { case: "requestTxn", value } }] });
+  harness.accept(callRecord(4, txnMethod!, encodeTxnRequest(nest(nest({ success: [rangeOp({ key: keyOf(7) })] })))));
+  assert.equal(harness.calls.prefetcher.pending, 22);
   harness.accept(callRecord(3, rangeMethod!, encodeRangeRequest({ key: keyOf(6) })));
   harness.accept(callRecord(3, rangeMethod!, new Uint8Array(0), CallKind.Cancel));
-  assert.equal((await laterReplies(harness)).length, 2, "the canceled call is not served");
+  assert.equal((await laterReplies(harness)).length, 3, "the canceled call is not served");
 });
 
 test("stops deferring gets after a run of page cache hits", async (t) => {
@@ -194,10 +198,8 @@ test("a prefetch completes whatever the file contains, since LMDB may be writing
 test("a turn ends early when its reads wait for the disk, so that its responses are sent", async (t) => {
   let [waits, step] = [0, 0];
   const [harness] = await openHarness(t, 2, () => (waits += step));
-  // A nested transaction is not prefetched.
-  const txn = encodeTxnRequest({
-    success: [{ request: { case: "requestTxn", value: { success: [rangeOp({ key: keyOf(1) })] } } }],
-  });
+  // A request of this size is not prefetched.
+  const txn = encodeTxnRequest({ success: [rangeOp({ key: Buffer.alloc(5000, "k") })] });
   const inOneTurn = (): number => {
     harness.calls.beginTurn();
     harness.accept(concat(Array.from({ length: 100 }, (_, i) => callRecord(i + 1, txnMethod!, txn))));

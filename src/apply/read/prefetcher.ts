@@ -78,7 +78,7 @@ export class Prefetcher {
   beginRead(kind: OpKind, bytes: Uint8Array, start: number, end: number, onFetched: () => void): boolean {
     this.#records.clear();
     this.#records.add(kind, bytes, start, end, true);
-    return this.#fetch(onFetched);
+    return this.beginRecords(this.#records.revisions, onFetched);
   }
 
   /** Like `beginRead`, for all entries of an ENTRIES message. */
@@ -96,12 +96,12 @@ export class Prefetcher {
     } catch {
       // The applier reports a malformed entry, after it has applied those before it.
     }
-    return this.#fetch(onFetched);
+    return this.beginRecords(this.#records.revisions, onFetched);
   }
 
-  #fetch(onFetched: () => void): boolean {
+  /** Like `beginRead`, for records that are each given as their main and their sub revision. */
+  beginRecords(revisions: readonly number[], onFetched: () => void): boolean {
     const { backend } = this.#options;
-    const { revisions } = this.#records;
     let remaining = 0;
     const fetched = (hasWaited: boolean): void => {
       this.#pending--;

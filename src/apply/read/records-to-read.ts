@@ -1,6 +1,6 @@
 /**
  * Predicts which stored records a request will read, from the key index alone. The result only guides prefetching, so
- * it may be incomplete or too long: it covers both branches of a transaction, but no nested one.
+ * it may be incomplete or too long: it covers both branches of a transaction.
  */
 import {
   CompareFields,
@@ -44,6 +44,8 @@ export class RecordsToRead implements RangeSink {
   readonly #put = new PutFields();
   readonly #delete = new DeleteRangeFields();
   readonly #compare = new CompareFields();
+  /** The start and end of each nested transaction of the current request. */
+  readonly #nested: number[] = [];
 
   constructor(store: MvccStore, watchers: PreviousValueWatchers) {
     this.#store = store;
@@ -75,6 +77,13 @@ export class RecordsToRead implements RangeSink {
   }
 
   #addTxn(bytes: Uint8Array, start: number, end: number, responds: boolean): void {
+    const nested = this.#nested;
+    nested.length = 0;
+    this.#addTxnLevel(bytes, start, end, responds);
+    for (let at = 0; at < nested.length; at += 2) this.#addTxnLevel(bytes, nested[at]!, nested[at + 1]!, responds);
+  }
+
+  #addTxnLevel(bytes: Uint8Array, start: number, end: number, responds: boolean): void {
     const [cursor, compare, op] = [this.#cursor, this.#compare, this.#op];
     for (cursor.reset(bytes, start, end); cursor.next();) {
       if (cursor.tag === TxnTag.Compare) {
@@ -83,7 +92,8 @@ export class RecordsToRead implements RangeSink {
         if (!isIndexed) this.#addRange(compare, 0, 0);
       } else if (cursor.tag === TxnTag.Success || cursor.tag === TxnTag.Failure) {
         op.read(bytes, cursor.start, cursor.end);
-        if (op.kind !== OpKind.Txn) this.add(op.kind, bytes, op.start, op.end, responds);
+        if (op.kind === OpKind.Txn) this.#nested.push(op.start, op.end);
+        else this.add(op.kind, bytes, op.start, op.end, responds);
       }
     }
   }

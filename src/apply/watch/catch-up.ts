@@ -14,11 +14,11 @@
  * Records of an open transaction are above the current revision and are not visible.
  */
 import { bufferBytes } from "../../platform/base/index.js";
-import type { Backend, RecordVisitor, ScanPosition } from "../../storage/backend/index.js";
-import type { MvccStore } from "../../storage/mvcc/index.js";
+import type { RecordVisitor, ScanPosition } from "../../storage/backend/index.js";
 import type { EventBatch } from "./event-batch.js";
 import type { LongResponse } from "./long-response.js";
 import type { SendTimes } from "./metrics.js";
+import { PreviousPrefetch, type PreviousPrefetchDependencies } from "./previous-prefetch.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
 import type { BatchPool } from "./batch-pool.js";
 import type { WatchResponses } from "./watch-responses.js";
@@ -51,11 +51,8 @@ const deliveriesMax = 100_000;
  */
 const sortedMax = 2 ** 21;
 
-export interface CatchUpDependencies {
-  readonly watchers: WatcherTable;
+export interface CatchUpDependencies extends PreviousPrefetchDependencies {
   readonly indices: RangeIndices;
-  readonly store: MvccStore;
-  readonly backend: Backend;
   readonly responses: WatchResponses;
   readonly times: SendTimes;
   readonly batches: BatchPool;
@@ -80,6 +77,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   readonly #watchers: WatcherTable;
   readonly #batch: EventBatch;
   readonly #position: ScanPosition;
+  readonly #prefetch: PreviousPrefetch;
   #keepsRecords: boolean;
   /** The event batch slots (one per watcher) that have accumulated enough events for a response. */
   readonly #fullSlots: number[] = [];
@@ -115,6 +113,12 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     this.#watchers = dependencies.watchers;
     this.#batch = dependencies.batches.acquire();
     this.#position = { main: from, sub: 0 };
+    this.#prefetch = new PreviousPrefetch(dependencies);
+  }
+
+  /** Whether `step` can do nothing until other threads have read from the disk. */
+  get waitsForDisk(): boolean {
+    return this.#prefetch.isLoading;
   }
 
   /** Number of events buffered and not yet sent, counted once for each watcher that will receive them. */
@@ -149,6 +153,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     if (this.index.size === 0) return true;
     if (this.#sending !== null) return this.#send(bytesMax) && this.#isDone;
     this.#cancelCompacted();
+    if (!this.#prefetch.prepare(this.index, this.#position, slice)) return false;
     const atEnd = this.#read();
     // Events are sent only at the end of a revision. Unless `visit` stopped the scan at a revision boundary, the scan
     // may have ended in the middle of one.

@@ -41,7 +41,7 @@ export class CatchUps {
   }
 
   get hasWork(): boolean {
-    return this.#pending.first !== none || this.#passes.length > 0;
+    return this.#pending.first !== none || this.#passes.some(({ catchUp }) => !catchUp.waitsForDisk);
   }
   /** Number of events buffered and not yet sent. */
   get pendingEvents(): number {

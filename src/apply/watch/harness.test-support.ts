@@ -63,6 +63,7 @@ interface WatchHarnessOptions {
   readonly fragmentBytesMax?: number;
   readonly progressIntervalMs?: number;
   readonly longLimits?: LongLimits;
+  readonly majorPageFaults?: () => number;
   /** A backend that an earlier harness has written to. Defaults to an empty in-memory backend. */
   readonly backend?: Backend;
 }
@@ -110,6 +111,7 @@ export class WatchHarness {
       progressIntervalMs: options.progressIntervalMs ?? 600_000,
       after: (ms, run) => void this.timers.push({ at: this.now + ms, run }),
       longLimits: options.longLimits,
+      majorPageFaults: options.majorPageFaults,
     });
     this.watches.raftTerm = 5;
   }

@@ -313,8 +313,13 @@ function describe(event: Event, prevKv: boolean): string {
 for (const seed of seeds) {
   test(`each watcher gets every event of its range once and in order under random operations (SEED=${seed})`, async () => {
     const longLimits = seed % 2 === 0 ? tinyLimits : defaultLongLimits;
-    const run = new Run(await WatchHarness.open({ fragmentBytesMax: 30_000, longLimits }), seed);
+    let faults = 0;
+    const majorPageFaults = (): number => (seed % 3 === 0 ? faults++ : 0);
+    const run = new Run(await WatchHarness.open({ fragmentBytesMax: 30_000, longLimits, majorPageFaults }), seed);
     const { prng, harness } = run;
+    const fetches: ((hasWaited: boolean) => void)[] = [];
+    const finishFetches = (): void => fetches.splice(0).forEach((finish) => finish(true));
+    harness.backend.prefetchRecord = (_main, _sub, finish) => fetches.push(finish) > 0;
     for (let step = 0; step < steps; step++) {
       const choice = prng.below(100);
       const callId = run.anyCall();
@@ -329,11 +334,14 @@ for (const seed of seeds) {
       else if (choice < 76) harness.read(callId);
       else if (choice < 77) harness.clients.get(callId)!.slow = prng.below(2) === 0;
       else harness.turn();
+      if (step % 5 === 0) finishFetches();
       harness.watches.flush();
       run.checkResponses();
       for (const client of harness.clients.values())
         assert.ok(client.unreadBytes < 1_000_000, "a stalled client has a bounded number of unread bytes");
     }
+    harness.backend.prefetchRecord = () => false;
+    finishFetches();
     run.finish();
     assert.ok(run.progressSeen > 0 && run.compactedSeen > 0 && run.watches.length > 50);
     for (const callId of [...harness.clients.keys()]) harness.close(callId);

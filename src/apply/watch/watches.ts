@@ -21,6 +21,7 @@ import {
 } from "../../proto/errors/index.js";
 import { CallKind, ReplyBatchWriter, type CallBatchReader } from "../../platform/native/index.js";
 import { decodeWatchRequest, validate, WatchRequestDescriptor, type WatchCreateRequest } from "../../proto/index.js";
+import { Prefetcher, type PrefetcherOptions } from "../read/prefetcher.js";
 import { CatchUps } from "./catch-ups.js";
 import { EventBatch, type PreviousReads } from "./event-batch.js";
 import { RangeIndices, type RangeIndex } from "./range-index.js";
@@ -54,7 +55,7 @@ const controlBytesMax = 1 << 20;
  */
 const flushBytes = 960 << 10;
 
-interface WatchesOptions {
+interface WatchesOptions extends Pick<PrefetcherOptions, "majorPageFaults"> {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly authorizer: Authorizer;
@@ -109,7 +110,9 @@ export class Watches {
     const compacted = (watcher: Watcher): void => this.#cancelCompacted(watcher);
     const joined = (group: RangeIndex): void => this.#synced.join(group);
     const batches = new BatchPool(() => new EventBatch(store, watchers, counts));
-    const catchUps = (this.#catchUps = new CatchUps({ ...shared, backend, batches, long, compacted, joined }));
+    const prefetcher = new Prefetcher({ ...options, watches: this });
+    const catchUps = new CatchUps({ ...shared, backend, prefetcher, wake, batches, long, compacted, joined });
+    this.#catchUps = catchUps;
     const flushIfLarge = (): void => {
       if (this.#writer.length >= flushBytes) this.flush();
     };

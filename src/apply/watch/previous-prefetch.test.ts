@@ -1,0 +1,36 @@
+/** Tests that a watcher that catches up does not read previous values from the disk on the apply thread. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { WatchHarness } from "./harness.test-support.js";
+
+test("after a page fault, a catch-up waits until other threads have loaded the previous values", async () => {
+  let faults = 0;
+  const harness = await WatchHarness.open({ majorPageFaults: () => faults });
+  const fetches: { main: number; finish: (hasWaited: boolean) => void }[] = [];
+  harness.backend.prefetchRecord = (main, _sub, finish) => fetches.push({ main, finish }) > 0;
+  const [a, b] = [harness.put("a"), harness.put("b"), harness.put("other")];
+  const startRevision = harness.put("a");
+  harness.remove("b");
+  harness.put("other");
+  harness.put("created");
+  const client = harness.open(1);
+  const events = (): number => {
+    harness.settle();
+    return client.drainResponses().flatMap((response) => response.events).length;
+  };
+  const watch = (prevKv: boolean): number => {
+    harness.create(1, { key: "a", end: "d", startRevision, prevKv });
+    return events();
+  };
+
+  assert.deepEqual([watch(true), fetches.length], [3, 0], "without a page fault");
+  faults++;
+  assert.deepEqual([watch(false), fetches.length], [3, 0], "without previous values");
+  assert.deepEqual([watch(true), fetches.map(({ main }) => main)], [0, [a, b]]);
+  const { wakes } = harness;
+  fetches[0]!.finish(true);
+  assert.equal(events(), 0);
+  fetches[1]!.finish(true);
+  assert.ok(harness.wakes > wakes);
+  assert.deepEqual([events(), fetches.length], [3, 2]);
+});
