@@ -446,20 +446,25 @@ impl Pages {
         }
     }
 
-    /// Announces the pages to which `page` refers.
+    /// Announces the pages to which `page` refers. Adjacent ones share a system call and a disk read.
     fn expect_children(&self, page: &Page) {
         if self.map.reads_ahead {
             return;
         }
+        let (mut first, mut pages) = (0, 0);
         for node in (0..page.node_count()).filter_map(|i| page.node(i).ok()) {
-            match (page.kind, node.value_location()) {
-                (Kind::Branch, _) => self.expect_access(node.child(), 1),
-                (_, Some(ValueLocation::Overflow { page, bytes })) => {
-                    self.expect_access(page, self.count_for(bytes));
-                }
-                _ => {}
+            let (number, count) = match (page.kind, node.value_location()) {
+                (Kind::Branch, _) => (node.child(), 1),
+                (_, Some(ValueLocation::Overflow { page, bytes })) => (page, self.count_for(bytes)),
+                _ => continue,
+            };
+            if number.checked_sub(first) != Some(pages as u64) {
+                self.expect_access(first, pages);
+                (first, pages) = (number, 0);
             }
+            pages += count;
         }
+        self.expect_access(first, pages);
     }
 
     /// Visits the entries of a tree in order.
