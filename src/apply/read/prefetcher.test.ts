@@ -13,6 +13,7 @@ import {
   decodeRangeResponse,
   encodeRangeRequest,
   encodeTxnRequest,
+  OpKind,
   rangeOp,
   type RangeRequestInit,
   type TxnRequestInit,
@@ -20,6 +21,7 @@ import {
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
 import { concat, methods, Harness } from "../harness.test-support.js";
+import { RecordsToRead } from "./records-to-read.js";
 
 const ext4 = 0xef53;
 const [rangeMethod, txnMethod] = ["Range", "Txn"].map((name) => methods.indexOf(`/etcdserverpb.KV/${name}`));
@@ -126,6 +128,17 @@ test("small ranges and read-only transactions are deferred too, but not large ra
   harness.accept(callRecord(3, rangeMethod!, encodeRangeRequest({ key: keyOf(6) })));
   harness.accept(callRecord(3, rangeMethod!, new Uint8Array(0), CallKind.Cancel));
   assert.equal((await laterReplies(harness)).length, 3, "the canceled call is not served");
+});
+
+test("prefetches only for the first of very many nested transactions", async (t) => {
+  const [harness] = await openHarness(t, 2, () => 0);
+  const records = new RecordsToRead(harness.store, harness.watches);
+  const value = { success: Array.from({ length: 60 }, (_, i) => rangeOp({ key: keyOf(i % 2) })) };
+  const txn = encodeTxnRequest({
+    success: Array.from({ length: 60 }, () => ({ request: { case: "requestTxn", value } })),
+  });
+  records.add(OpKind.Txn, txn, 0, txn.length, true);
+  assert.equal(records.revisions.length / 2, 6 * 60);
 });
 
 test("stops deferring gets after a run of page cache hits", async (t) => {

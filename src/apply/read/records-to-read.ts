@@ -24,6 +24,8 @@ import {
 /** A range with more records is left out. Reader threads serve it, or it runs in time slices. */
 const rangeRecordsMax = 100;
 const scanLimits = { keys: 4 * rangeRecordsMax, bytes: Infinity };
+/** Further nested transactions are left out after this many comparisons and operations, to bound the time. */
+const txnFieldsMax = 384;
 
 type KeyRange = Pick<RangeQuery, "bytes" | "keyStart" | "keyEnd" | "endStart" | "endEnd">;
 
@@ -79,13 +81,16 @@ export class RecordsToRead implements RangeSink {
   #addTxn(bytes: Uint8Array, start: number, end: number, responds: boolean): void {
     const nested = this.#nested;
     nested.length = 0;
-    this.#addTxnLevel(bytes, start, end, responds);
-    for (let at = 0; at < nested.length; at += 2) this.#addTxnLevel(bytes, nested[at]!, nested[at + 1]!, responds);
+    let fields = this.#addTxnLevel(bytes, start, end, responds);
+    for (let at = 0; at < nested.length && fields < txnFieldsMax; at += 2)
+      fields += this.#addTxnLevel(bytes, nested[at]!, nested[at + 1]!, responds);
   }
 
-  #addTxnLevel(bytes: Uint8Array, start: number, end: number, responds: boolean): void {
+  /** Adds the records of a transaction, without those of its nested ones. Returns the number of its fields. */
+  #addTxnLevel(bytes: Uint8Array, start: number, end: number, responds: boolean): number {
     const [cursor, compare, op] = [this.#cursor, this.#compare, this.#op];
-    for (cursor.reset(bytes, start, end); cursor.next();) {
+    let fields = 0;
+    for (cursor.reset(bytes, start, end); cursor.next(); fields++) {
       if (cursor.tag === TxnTag.Compare) {
         compare.read(bytes, cursor.start, cursor.end);
         const isIndexed = compare.target !== CompareTarget.VALUE && compare.target !== CompareTarget.LEASE;
@@ -96,6 +101,7 @@ export class RecordsToRead implements RangeSink {
         else this.add(op.kind, bytes, op.start, op.end, responds);
       }
     }
+    return fields;
   }
 
   #addRange(range: KeyRange, revision: number, requestedLimit: number): void {
