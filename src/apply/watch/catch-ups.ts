@@ -41,7 +41,9 @@ export class CatchUps {
   }
 
   get hasWork(): boolean {
-    return this.#pending.first !== none || this.#passes.some(({ catchUp }) => !catchUp.waitsForDisk);
+    // Waiting watchers may be unable to start before a running pass ends. Its prefetch wakes the apply loop.
+    if (this.#passes.length === 0) return this.#pending.first !== none;
+    return this.#passes.some(({ catchUp }) => !catchUp.waitsForDisk);
   }
   /** Number of events buffered and not yet sent. */
   get pendingEvents(): number {

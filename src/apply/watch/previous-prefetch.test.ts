@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WatchHarness } from "./harness.test-support.js";
 
+const noPut = 0;
+
 test("after a page fault, a catch-up waits until other threads have loaded the previous values", async () => {
   let faults = 0;
   const harness = await WatchHarness.open({ majorPageFaults: () => faults });
@@ -26,11 +28,26 @@ test("after a page fault, a catch-up waits until other threads have loaded the p
   assert.deepEqual([watch(true), fetches.length], [3, 0], "without a page fault");
   faults++;
   assert.deepEqual([watch(false), fetches.length], [3, 0], "without previous values");
+  harness.create(1, { key: "a", startRevision, prevKv: true, filters: [noPut] });
+  assert.deepEqual([events(), fetches.length], [0, 0], "without matching events");
   assert.deepEqual([watch(true), fetches.map(({ main }) => main)], [0, [a, b]]);
-  const { wakes } = harness;
   fetches[0]!.finish(true);
-  assert.equal(events(), 0);
+  assert.equal(watch(false), 0, "the apply loop is idle while another watcher waits for this pass");
+  const { wakes } = harness;
   fetches[1]!.finish(true);
   assert.ok(harness.wakes > wakes);
-  assert.deepEqual([events(), fetches.length], [3, 2]);
+  assert.deepEqual([events(), fetches.length], [6, 2]);
+});
+
+test("looks only a few records ahead if each matches many watchers", async () => {
+  let faults = 0;
+  const harness = await WatchHarness.open({ majorPageFaults: () => faults++ });
+  let fetches = 0;
+  harness.backend.prefetchRecord = () => ++fetches > 0;
+  const startRevision = harness.put("a") + 1;
+  for (let i = 0; i < 100; i++) harness.put("a");
+  harness.open(1);
+  for (let i = 0; i < 2000; i++) harness.create(1, { key: "a", startRevision, prevKv: true });
+  harness.settle();
+  assert.equal(fetches, 5);
 });

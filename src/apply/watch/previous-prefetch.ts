@@ -8,6 +8,9 @@ import type { Prefetcher } from "../read/prefetcher.js";
 import type { RangeIndex } from "./range-index.js";
 import type { WatcherTable } from "./watcher-table.js";
 
+/** Looking ahead stops once records have matched this many watchers, which takes well under a millisecond. */
+const matchesMax = 10_000;
+
 export interface PreviousPrefetchDependencies {
   readonly watchers: WatcherTable;
   readonly store: MvccStore;
@@ -56,19 +59,29 @@ export class PreviousPrefetch {
     const { backend, store, watchers } = this.#dependencies;
     const [kv, requested] = [this.#kv, this.#requested];
     const revisions: number[] = [];
-    const visit: RecordVisitor["visit"] = (main, sub, _tombstone, bytes, start, end) => {
-      if (main < requested.main || (main === requested.main && sub < requested.sub)) return;
-      kv.read(bytes, start, end);
-      let isWanted = false;
-      index.match(bytes, kv.keyStart, kv.keyEnd, {
-        matched: (watcher) => void (isWanted ||= watchers.prevKv(watcher)),
-      });
-      if (!isWanted || store.checkRevision(main - 1) !== RevisionStatus.Ok) return;
-      if (store.findKey(bytes, kv.keyStart, kv.keyEnd, main - 1))
-        revisions.push(store.foundModRevision, store.foundModSub);
+    let matches = 0;
+    const visitor: RecordVisitor = {
+      get hasEnough() {
+        return matches >= matchesMax;
+      },
+      visit(main, sub, isDelete, bytes, start, end) {
+        if (main < requested.main || (main === requested.main && sub < requested.sub)) return;
+        kv.read(bytes, start, end);
+        let isWanted = false;
+        index.match(bytes, kv.keyStart, kv.keyEnd, {
+          matched(watcher) {
+            matches++;
+            isWanted ||=
+              watchers.prevKv(watcher) && watchers.wants(watcher, isDelete) && main >= watchers.minRevision(watcher);
+          },
+        });
+        if (!isWanted || store.checkRevision(main - 1) !== RevisionStatus.Ok) return;
+        if (store.findKey(bytes, kv.keyStart, kv.keyEnd, main - 1))
+          revisions.push(store.foundModRevision, store.foundModSub);
+      },
     };
     this.#requested = { ...position };
-    backend.scanRecords(this.#requested, limits, { visit });
+    backend.scanRecords(this.#requested, limits, visitor);
     return revisions;
   }
 }
