@@ -27,10 +27,9 @@ import { none, type Watcher } from "./watcher.js";
 
 /**
  * Limits on one time slice of reading history, which takes about 1 ms. It ends after this many records or bytes, or at
- * the end of the revision in which it has buffered `sliceDeliveriesMax` deliveries (one event for one watcher).
+ * the end of the revision in which it has buffered this many deliveries (one event for one watcher).
  */
-const slice = { records: 512, bytes: 256 << 10 };
-const sliceDeliveriesMax = 10_000;
+const slice = { records: 512, bytes: 256 << 10, deliveries: 10_000 };
 /** Maximum number of distinct revisions per response, as in etcd. */
 const revisionsMax = 1000;
 /** Maximum bytes per response, unless a single revision is larger. This bounds what a slow client is sent at once. */
@@ -239,7 +238,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
    */
   get #isSliceDone(): boolean {
     const gathered = this.#batch.deliveries - this.#sliceStart;
-    return this.#fullSlots.length > 0 || gathered >= sliceDeliveriesMax || this.#batchIsFull;
+    return this.#fullSlots.length > 0 || gathered >= slice.deliveries || this.#batchIsFull;
   }
 
   get #batchIsFull(): boolean {

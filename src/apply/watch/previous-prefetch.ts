@@ -8,8 +8,10 @@ import type { Prefetcher } from "../read/prefetcher.js";
 import type { RangeIndex } from "./range-index.js";
 import type { WatcherTable } from "./watcher-table.js";
 
-/** Looking ahead stops once records have matched this many watchers, which takes well under a millisecond. */
-const matchesMax = 10_000;
+/** The limits of a time slice. Looking ahead counts every watcher that matches a record as a delivery. */
+interface SliceLimits extends ScanLimits {
+  readonly deliveries: number;
+}
 
 export interface PreviousPrefetchDependencies {
   readonly watchers: WatcherTable;
@@ -39,7 +41,7 @@ export class PreviousPrefetch {
    * Returns true if the records from `position` on may be read now for the watchers in `index`. Otherwise the apply loop is
    * woken when they may.
    */
-  prepare(index: RangeIndex, position: ScanPosition, limits: ScanLimits): boolean {
+  prepare(index: RangeIndex, position: ScanPosition, limits: SliceLimits): boolean {
     const { prefetcher, wake } = this.#dependencies;
     if (this.#state === "loaded") this.#state = "idle";
     else if (this.#state === "idle") {
@@ -55,14 +57,14 @@ export class PreviousPrefetch {
   }
 
   /** Returns the main and sub revision of each previous value that is wanted and has not been requested before. */
-  #previousRevisions(index: RangeIndex, position: ScanPosition, limits: ScanLimits): number[] {
+  #previousRevisions(index: RangeIndex, position: ScanPosition, limits: SliceLimits): number[] {
     const { backend, store, watchers } = this.#dependencies;
     const [kv, requested] = [this.#kv, this.#requested];
     const revisions: number[] = [];
     let matches = 0;
     const visitor: RecordVisitor = {
       get hasEnough() {
-        return matches >= matchesMax;
+        return matches >= limits.deliveries;
       },
       visit(main, sub, isDelete, bytes, start, end) {
         if (main < requested.main || (main === requested.main && sub < requested.sub)) return;

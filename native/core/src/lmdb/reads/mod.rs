@@ -43,8 +43,7 @@ const THREADS_MAX: usize = 8;
 const NICENESS: i32 = 10;
 /// How long reads run at normal priority after a reader thread was starved, as it is on a busy host.
 const PROMOTION: Duration = Duration::from_secs(30);
-/// Niceness of the thread for background reads. It gets a quarter of the CPU time of a competing thread, which is enough
-/// on a busy host.
+/// Niceness of the thread for background reads. It gets a quarter of the CPU time of a competing thread.
 const BACKGROUND_NICENESS: i32 = 6;
 /// Number of prefetch threads, and so the maximum of concurrent disk reads.
 const PREFETCH_THREADS: usize = 8;
