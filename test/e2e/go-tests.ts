@@ -1,10 +1,11 @@
 /**
  * Runs compiled third-party Go tests against etcd-ts. Some have timeouts that are too short for a slow disk or a busy
- * machine, so failed tests are retried without the others.
+ * machine, so tests that exceed one are retried without the others. Any other failure is final.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import type { TestContext } from "node:test";
+import { isGoTestRetryable, messagesOfGoTest, retryPrefix } from "../support/retries.js";
 
 const retriesMax = 5;
 /** Minimum time between progress reports. The runner stops a test file that is silent for too long. */
@@ -27,6 +28,8 @@ interface Outcome {
   readonly code: number | null;
   readonly passed: readonly string[];
   readonly failed: readonly string[];
+  /** Whether tests have failed, and all of them may be retried. */
+  readonly isRetryable: boolean;
   /** Whether all tests passed, but left goroutines in the test binary. */
   readonly hasOnlyLeaked: boolean;
   /** Output of the failed tests, followed by the end of the whole output. */
@@ -58,25 +61,25 @@ const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> 
   const named = (word: string): string[] =>
     [...output.matchAll(new RegExp(`^\\s*--- ${word}: (\\S+)`, "gm"))].map((match) => match[1]!);
   const failed = named("FAIL");
-  const parts = output.split(/^(?==== RUN)/m);
-  const own = failed.flatMap((name) => parts.filter((part) => part.startsWith(`=== RUN   ${name}\n`)));
-  const texts = own.map((part) => part.replace(/^.*logger\.go.*\n/gm, "").slice(0, 4000)).join("");
+  // Parallel tests take turns, and a header line precedes each turn's output.
+  const parts = output.split(/^(?==== [A-Z]+ )/m);
+  const outputOf = (name: string): string =>
+    parts.filter((part) => /^=== \w+ +(\S+)/.exec(part)?.[1] === name).join("");
+  const innermost = failed.filter((name) => !failed.some((other) => other.startsWith(`${name}/`)));
+  const isRetryable = failed.length > 0 && innermost.map(outputOf).every(isGoTestRetryable);
+  const texts = failed.map((name) => messagesOfGoTest(outputOf(name)).slice(0, 4000)).join("");
   const report = `failed: ${failed.join(", ")}\n${texts}\n${output.slice(-2000)}`;
   const hasOnlyLeaked = /^PASS$/m.test(output) && output.includes("goroutines running after all test(s)");
-  return { code, passed: named("PASS"), failed, hasOnlyLeaked, report };
+  return { code, passed: named("PASS"), failed, isRetryable, hasOnlyLeaked, report };
 };
 
 export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void> => {
   let outcome = await run(tests);
   const passed = new Set(outcome.passed);
-  let lastFailedCount = Infinity;
-  for (let retries = 0; tests.isRetried !== false && retries < retriesMax && outcome.code !== 0; retries++) {
+  for (let retries = 0; tests.isRetried !== false && retries < retriesMax && outcome.isRetryable; retries++) {
     const failed = outcome.failed.filter((name) => !name.includes("/"));
-    // Reset the retry count whenever the number of failures goes down.
-    if (failed.length < lastFailedCount) retries = 0;
-    lastFailedCount = failed.length;
-    t.diagnostic(`retrying: ${outcome.report}`);
-    assert.ok(failed.length > 0, outcome.report);
+    for (const name of failed) process.stdout.write(`${retryPrefix}${name}\n`);
+    t.diagnostic(outcome.report);
     outcome = await run({ ...tests, only: `^(${failed.join("|")})$` });
     for (const name of outcome.passed) passed.add(name);
     // Some tests do not wait for the server that they stop, which etcd's leak check reports if they run last.

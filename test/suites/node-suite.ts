@@ -1,9 +1,9 @@
 /**
  * Runs test files under node:test, one process per file or directory, and reports each outcome to its parent.
- * Usage: `node node-suite.js <concurrency> by-file|by-directory <stall seconds> <files…>`.
+ * Usage: `node node-suite.js <concurrency> by-file|by-directory retry|no-retry <stall seconds> <files…>`.
  *
- * A file with failures is retried once, alone, after all other files, because real processes can miss deadlines on a
- * busy machine. Every failure of the first attempt is listed.
+ * With `retry`, a file is run once more, alone and after all other files, if all its failures are retryable and none of
+ * its members has failed (see ../support/retries.ts). Every failure of the first attempt is listed.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,6 +12,7 @@ import { run } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { packageRoot } from "../../src/platform/base/index.js";
+import { isRetryable, memberFailedLine, retryPrefix } from "../support/retries.js";
 import { endedCpuMs } from "./child-cpu.js";
 import { runFilesConcurrently } from "./scheduler.js";
 import { StallTimer } from "./stall.js";
@@ -38,15 +39,16 @@ interface TestResult {
   readonly file: string | undefined;
   /** The failure message, or the duration of a slow test. Otherwise empty. */
   readonly text: string;
+  readonly error: unknown;
 }
 
 function resultOf(kind: "pass" | "fail", event: TestEvent): TestResult | null {
   const outcome = outcomeOf(kind, event);
   if (outcome === "uncounted") return null;
   const name = event.file === undefined ? event.name : `${event.name} (${event.file.replace(/^.*\/dist\//, "")})`;
-  const result = { outcome, name, file: event.file };
+  const result = { outcome, name, file: event.file, error: causeOf(event.details.error) };
   if (outcome === "failed") {
-    const reason = kind === "pass" ? "the file contains no tests" : inspect(causeOf(event.details.error), { depth: 4 });
+    const reason = kind === "pass" ? "the file contains no tests" : inspect(result.error, { depth: 4 });
     return { ...result, text: `${name}\n${reason.replace(/^/gm, "    ")}\n` };
   }
   const ms = event.details.duration_ms ?? 0;
@@ -58,7 +60,7 @@ function report({ outcome, text }: TestResult): void {
   send({ outcome });
 }
 
-const [concurrency, grouping, stallSeconds, ...allFiles] = process.argv.slice(2);
+const [concurrency, grouping, retrying, stallSeconds, ...allFiles] = process.argv.slice(2);
 
 /** CPU time of child processes that has been attributed to a file. */
 let countedCpuMs = endedCpuMs();
@@ -69,13 +71,21 @@ function reportIfHeavy(file: string): void {
   if (fileMs > heavyMs) process.stdout.write(`  heavy: ${basename(file)}: ${(fileMs / 1000).toFixed(0)} s of CPU\n`);
 }
 
+/** Files in which a member has failed. A timeout there can be the effect of a crash. */
+const filesWithFailedMember = new Set<string>();
+
+function handleOutput(text: string, file: string): void {
+  if (text.includes(memberFailedLine)) filesWithFailedMember.add(file);
+  process.stdout.write(text.replaceAll(memberFailedLine, ""));
+}
+
 function handleEvent(event: RunEvent, file: string, onResult: (result: TestResult) => void): void {
   if (event.type === "test:pass" || event.type === "test:fail") {
     // node:test attributes a test that a helper registered to the helper's file.
     const data = /\.test\.m?js$/.test(event.data.file ?? "") ? event.data : { ...event.data, file };
     const result = resultOf(event.type === "test:pass" ? "pass" : "fail", data);
     if (result !== null) onResult(result);
-  } else if (event.type === "test:stdout" || event.type === "test:stderr") process.stdout.write(event.data.message);
+  } else if (event.type === "test:stdout" || event.type === "test:stderr") handleOutput(event.data.message, file);
   else if (event.type === "test:diagnostic" && event.data.file !== undefined)
     process.stdout.write(`  ${event.data.message}\n`);
 }
@@ -85,7 +95,7 @@ async function runFile(file: string, onResult: (result: TestResult) => void): Pr
   const stalled = new AbortController();
   const timer = new StallTimer(Number(stallSeconds), () => {
     process.stdout.write(`  hung: ${basename(file)} made no progress for ${stallSeconds} s\n`);
-    stalled.abort();
+    stalled.abort(new Error(`no progress within ${stallSeconds} s`));
   });
   send({ file, isDone: false });
   for await (const event of run({ files: [file], signal: stalled.signal }) as AsyncIterable<RunEvent>) {
@@ -119,34 +129,52 @@ function joinByDirectory(files: readonly string[], wrapperDirectory: string): Ma
   return joined;
 }
 
+/** Runs a file, and returns its results. Failures that are to be retried are listed, and all other results reported. */
+async function runFirstAttempt(file: string): Promise<{ results: readonly TestResult[]; isRetried: boolean }> {
+  const results: TestResult[] = [];
+  await runFile(file, (result) => {
+    results.push(result);
+    if (result.outcome !== "failed") report(result);
+  });
+  const failures = results.filter(({ outcome }) => outcome === "failed");
+  const mayRetry = retrying === "retry" && !filesWithFailedMember.has(file);
+  const isRetried = mayRetry && failures.length > 0 && failures.every(({ error }) => isRetryable(error));
+  for (const failure of failures) {
+    if (isRetried) process.stdout.write(retryPrefix + failure.text);
+    else report(failure);
+  }
+  return { results, isRetried };
+}
+
+/** Runs a file again. Tests that passed the first attempt are counted again only if they fail. */
+function runSecondAttempt(file: string, first: readonly TestResult[]): Promise<void> {
+  const counted = new Set(first.filter(({ outcome }) => outcome !== "failed").map(({ name }) => name));
+  return runFile(file, (result) => {
+    if (result.outcome === "failed" || !counted.has(result.name)) report(result);
+  });
+}
+
 async function main(isByDirectory: boolean, files: readonly string[]): Promise<void> {
   const wrapperDirectory = mkdtempSync(join(tmpdir(), "etcd-ts-suite-"));
   const processes = isByDirectory
     ? joinByDirectory(files, wrapperDirectory)
     : new Map(files.map((file) => [file, [file]]));
-  const counted = new Set<string>();
-  const retries = new Map<string, string[]>();
-  const onFirstResult = (result: TestResult): void => {
-    const { outcome, name, file, text } = result;
-    if (file !== undefined) counted.add(file);
-    if (outcome !== "failed" || file === undefined) return report(result);
-    process.stdout.write(`once more: ${text}`);
-    // If a shared process exited early or failed to load a file, its other results are unreliable. Retry all its files.
-    for (const member of processes.get(file) ?? [file]) retries.set(member, [...(retries.get(member) ?? []), name]);
-  };
-  await runFilesConcurrently([...processes.keys()], Number(concurrency), (file) => runFile(file, onFirstResult));
+  const laterRuns: (() => Promise<void>)[] = [];
+  await runFilesConcurrently([...processes.keys()], Number(concurrency), async (file) => {
+    const { results, isRetried } = await runFirstAttempt(file);
+    if (isRetried) laterRuns.push(() => runSecondAttempt(file, results));
+    if (results.some(({ outcome }) => outcome === "failed")) return;
+    // Only a process of its own shows whether a file without results contains any tests.
+    for (const member of processes.get(file)!)
+      if (!results.some((result) => result.file === member)) laterRuns.push(() => runFile(member, report));
+  });
+  for (const laterRun of laterRuns) await laterRun();
   rmSync(wrapperDirectory, { recursive: true });
-  for (const file of files) {
-    const [failed, isNew] = [retries.get(file), !counted.has(file)];
-    if (failed === undefined && !isNew) continue;
-    await runFile(file, (result) => {
-      if (isNew || result.outcome === "failed" || failed?.includes(result.name) === true) report(result);
-    });
-  }
   process.disconnect?.();
 }
 
 if (process.env["BUNDLED_NODE"] === "1") await (await import("../support/bundled-node.js")).useBundledNode();
+process.env["REPORT_FAILED_MEMBERS"] = "1";
 // Each `run` adds listeners to the process.
 process.setMaxListeners(0);
 await main(grouping === "by-directory", allFiles);

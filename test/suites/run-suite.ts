@@ -7,6 +7,7 @@ import { basename } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { packageRoot } from "../../src/platform/base/index.js";
+import { retryPrefix } from "../support/retries.js";
 import { endedCpuMs } from "./child-cpu.js";
 import type { NodeSuiteMessage } from "./node-suite.js";
 import { stallSecondsMax, StallTimer } from "./stall.js";
@@ -16,6 +17,8 @@ import type { Suite } from "./suites.js";
 export interface SuiteResult {
   readonly name: string;
   readonly counts: Readonly<Counts>;
+  /** Number of failures after which a test was run again. */
+  readonly retries: number;
   readonly seconds: number;
   /** CPU time, including that of child processes. */
   readonly cpuSeconds: number;
@@ -54,6 +57,7 @@ function commandOf(
         fileURLToPath(new URL("node-suite.js", import.meta.url)),
         String(suite.concurrency),
         suite.isByDirectory ? "by-directory" : "by-file",
+        suite.isRetried === true ? "retry" : "no-retry",
         String(stallSeconds),
         ...suite.files,
       ];
@@ -96,12 +100,14 @@ function waitForExit(child: ChildProcess, stallSeconds: number): Promise<Exit> {
 /** Progress of a running suite. */
 interface State {
   readonly counts: Counts;
+  retries: number;
   /** Test files in progress. */
   readonly files: Set<string>;
 }
 
 /** Forwards the suite's output and counts its tests, from IPC messages for node:test or from cargo's output. */
-function follow(suite: Suite, child: ChildProcess, { counts, files }: State, write: Write): void {
+function follow(suite: Suite, child: ChildProcess, state: State, write: Write): void {
+  const { counts, files } = state;
   for (const stream of [child.stdout!, child.stderr!]) stream.setEncoding("utf8").on("data", write);
   if (suite.kind === "node") {
     child.on("message", (message: NodeSuiteMessage) => {
@@ -109,6 +115,7 @@ function follow(suite: Suite, child: ChildProcess, { counts, files }: State, wri
       else if (message.isDone) files.delete(message.file);
       else files.add(message.file);
     });
+    createInterface(child.stdout!).on("line", (line) => (state.retries += Number(line.startsWith(retryPrefix))));
   }
   if (suite.kind === "cargo") {
     createInterface(child.stdout!).on("line", (line) => addCargoLine(counts, line));
@@ -145,7 +152,7 @@ export async function runSuite(suite: Suite, write: Write, stallSeconds = stallS
   const { command, args, stdio } = commandOf(suite, stallSeconds);
   const child = spawn(command, args, { cwd: packageRoot(), env: environmentOf(suite), stdio, detached: true });
   running.add(child);
-  const state: State = { counts, files: new Set() };
+  const state: State = { counts, retries: 0, files: new Set() };
   follow(suite, child, state, write);
   // A suite of test files stops a hung file itself and continues with the others, so its own limit is longer.
   const exit = await waitForExit(child, suite.kind === "node" ? 2 * stallSeconds : stallSeconds);
@@ -155,5 +162,12 @@ export async function runSuite(suite: Suite, write: Write, stallSeconds = stallS
   const problem = problemOf(suite, state, exit);
   if (problem !== undefined && (suite.kind === "command" || counts.failed === 0 || exit.isStalled)) counts.failed++;
   else if (suite.kind === "command") counts.passed++;
-  return { name: suite.name, counts, seconds: (performance.now() - start) / 1000, cpuSeconds, problem };
+  return {
+    name: suite.name,
+    counts,
+    retries: state.retries,
+    seconds: (performance.now() - start) / 1000,
+    cpuSeconds,
+    problem,
+  };
 }

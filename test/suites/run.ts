@@ -38,11 +38,11 @@ export function chosenSuites(suites: readonly Suite[], args: readonly string[]):
 }
 
 /** Returns a suite's line of the summary. */
-export function resultLine({ name, counts, seconds, cpuSeconds, problem }: SuiteResult): string {
+export function resultLine({ name, counts, retries, seconds, cpuSeconds, problem }: SuiteResult): string {
   const { passed, failed, skipped } = counts;
   const tail = problem === undefined ? "" : `: ${problem}`;
   const mark = failed === 0 ? "ok  " : "FAIL";
-  return `${mark} ${name.padEnd(18)} ${passed} passed, ${failed} failed, ${skipped} skipped, ${seconds.toFixed(1)} s, CPU ${cpuSeconds.toFixed(1)} s${tail}`;
+  return `${mark} ${name.padEnd(18)} ${passed} passed, ${failed} failed, ${skipped} skipped, ${retries} retried, ${seconds.toFixed(1)} s, CPU ${cpuSeconds.toFixed(1)} s${tail}`;
 }
 
 /** Returns the last line of the output, which tools parse. */
@@ -108,7 +108,7 @@ export async function main(args: readonly string[]): Promise<number> {
   for (const file of unassigned) process.stdout.write(`no suite in test/suites/suites.ts runs ${file}\n`);
   if (unassigned.length > 0) {
     const counts = { passed: 0, failed: unassigned.length, skipped: 0 };
-    results.push({ name: "unassigned files", counts, seconds: 0, cpuSeconds: 0, problem: undefined });
+    results.push({ name: "unassigned files", counts, retries: 0, seconds: 0, cpuSeconds: 0, problem: undefined });
   }
   process.stdout.write(`\n${failures.join("")}\n${results.map(resultLine).join("\n")}\n\n${closingLine(results)}\n`);
   const isSuccess =

@@ -22,6 +22,7 @@ const ignore = (): void => {};
 interface RunOptions {
   readonly stallSeconds?: number;
   readonly isByDirectory?: boolean;
+  readonly isRetried?: boolean;
   readonly tier?: Suite["tier"];
   readonly write?: Write;
 }
@@ -56,6 +57,14 @@ describe("the table", () => {
     );
     assert.equal(new Set(files).size, files.length);
     assert.equal(new Set(suites.map((suite) => suite.name)).size, suites.length);
+  });
+
+  test("retries no deterministic suite", () => {
+    const retried = suites.filter((suite) => suite.kind === "node" && suite.isRetried === true);
+    assert.deepEqual(
+      retried.map(({ name }) => name),
+      ["e2e", "conformance", "gateway", "bundled-node"],
+    );
   });
 
   test("detects a file that belongs to no suite", () => {
@@ -214,11 +223,18 @@ describe("counting", () => {
 
   test("the summary lines and the closing line are formatted", () => {
     const result = (passed: number, failed: number): SuiteResult => {
-      return { name: "x", counts: { passed, failed, skipped: 2 }, seconds: 1.23, cpuSeconds: 4.56, problem: undefined };
+      return {
+        name: "x",
+        counts: { passed, failed, skipped: 2 },
+        retries: 1,
+        seconds: 1.23,
+        cpuSeconds: 4.56,
+        problem: undefined,
+      };
     };
     assert.equal(closingLine([result(3, 0), result(4, 1)]), "7 passed, 1 failed, 4 skipped");
     assert.equal(closingLine([]), "0 passed, 0 failed, 0 skipped");
-    assert.match(resultLine(result(3, 0)), /^ok {3}x +3 passed, 0 failed, 2 skipped, 1.2 s, CPU 4.6 s$/);
+    assert.match(resultLine(result(3, 0)), /^ok {3}x +3 passed, 0 failed, 2 skipped, 1 retried, 1.2 s, CPU 4.6 s$/);
     assert.match(resultLine({ ...result(3, 1), problem: "late" }), /^FAIL x +3 passed, 1 failed, .*: late$/);
   });
 });
@@ -237,7 +253,14 @@ test("suites start in order, up to the concurrency limit, after their dependenci
   const run = async ({ name }: Suite): Promise<SuiteResult> => {
     started.push(name);
     await new Promise<void>((resolve) => finishers.set(name, resolve));
-    return { name, counts: { passed: 1, failed: 0, skipped: 0 }, seconds: 0, cpuSeconds: 0, problem: undefined };
+    return {
+      name,
+      counts: { passed: 1, failed: 0, skipped: 0 },
+      retries: 0,
+      seconds: 0,
+      cpuSeconds: 0,
+      problem: undefined,
+    };
   };
   const finish = async (name: string): Promise<string> => {
     finishers.get(name)!();
@@ -318,15 +341,33 @@ describe("running", () => {
     assert.ok((await run('test("a", () => {}); test("b", () => process.exit(3));')).counts.failed > 0);
   });
 
-  test("a failed test is counted by the result of its retry", async () => {
-    const flag = join(directory, "ran");
-    const text = `import { existsSync, writeFileSync } from "node:fs";
-      const isFirstRun = !existsSync(${JSON.stringify(flag)});
-      writeFileSync(${JSON.stringify(flag)}, "");
+  /** Runs a passing test, and one test per statement. The statements run only in the first attempt. */
+  const runFlaky = async (statements: readonly string[], isRetried = true): Promise<string> => {
+    const flag = JSON.stringify(join(directory, String(Math.random())));
+    const text = `import assert from "node:assert"; import { existsSync, writeFileSync } from "node:fs";
+      const isFirstRun = !existsSync(${flag});
+      writeFileSync(${flag}, "");
       test("stable", () => {});
-      test("flaky", () => { if (isFirstRun) throw new Error("on purpose"); });
-      test("broken", () => { throw new Error("on purpose"); });`;
-    assert.deepEqual((await run(text)).counts, { passed: 2, failed: 1, skipped: 0 });
+      ${statements.map((statement, i) => `test("${i}", async () => { if (isFirstRun) { ${statement} } });`).join("")}`;
+    const { counts, retries } = await runFiles([text], { isRetried });
+    return `${counts.passed} passed, ${counts.failed} failed, ${retries} retried`;
+  };
+  const late = 'throw new Error("timed out");';
+
+  test("an exceeded time limit is retried and counted, except in a deterministic suite", async () => {
+    assert.equal(await runFlaky([late]), "2 passed, 0 failed, 1 retried");
+    assert.equal(await runFlaky([late], false), "1 passed, 1 failed, 0 retried");
+  });
+
+  test("a wrong result is never retried", async () => {
+    assert.equal(await runFlaky(['assert.fail("a put that timed out is lost");']), "1 passed, 1 failed, 0 retried");
+    assert.equal(await runFlaky([late, "assert.equal(1, 2);"]), "1 passed, 2 failed, 0 retried");
+  });
+
+  test("a timeout after the crash of a member is not retried", async () => {
+    const crash = `const { Member } = await import(${JSON.stringify(support)});
+      await Member.launchBare({ command: ["sh", "-c", "exit 2"] }, []).exited;`;
+    assert.equal(await runFlaky([crash + late]), "1 passed, 1 failed, 0 retried");
   });
 
   test("files that share a process have their own hooks, and fail independently", async () => {

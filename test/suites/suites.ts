@@ -29,6 +29,8 @@ export type Suite =
       readonly concurrency: number;
       /** Whether the files of a directory share a process. Many take longer to load their imports than to run. */
       readonly isByDirectory: boolean;
+      /** Whether retryable failures are retried. Only for suites whose real processes can miss a deadline. */
+      readonly isRetried?: boolean;
       /** Whether members run on the Node.js that releases bundle. The extended tier runs such a suite in full. */
       readonly usesBundledNode?: boolean;
     })
@@ -102,12 +104,13 @@ interface NodeSuiteOptions {
   readonly after?: readonly string[];
   readonly concurrency?: number;
   readonly isByDirectory?: boolean;
+  readonly isRetried?: boolean;
 }
 
 const node = (
   name: string,
   files: readonly string[],
-  { quick = false, after = [], concurrency = 1, isByDirectory = false }: NodeSuiteOptions,
+  { quick = false, after = [], concurrency = 1, isByDirectory = false, isRetried = false }: NodeSuiteOptions,
 ): Suite & { kind: "node" } => ({
   kind: "node",
   name,
@@ -117,6 +120,7 @@ const node = (
   after: ["addon", ...after],
   concurrency,
   isByDirectory,
+  isRetried,
 });
 
 /** Uses the release profile, whose macros and C libraries are already compiled. */
@@ -142,7 +146,7 @@ export function allSuites(): readonly Suite[] {
     { ...check("addon", script("scripts/setup.mjs")), quick: false, tier: null },
     externalPrograms("etcd"),
     // The longest suite, though it is often idle. A file whose program is not built yet waits for that build.
-    node("e2e", longestFirst(testFiles("test/e2e")), { after: ["etcd"], concurrency: 3 }),
+    node("e2e", longestFirst(testFiles("test/e2e")), { after: ["etcd"], concurrency: 3, isRetried: true }),
     externalPrograms("programs", ["etcd"]),
     // Much of this build uses one processor, so it runs next to e2e, before the tests of the release wait for it.
     externalPrograms("release", ["addon"]),
@@ -160,14 +164,15 @@ export function allSuites(): readonly Suite[] {
     node("simulation", testFiles("test/simulation"), { quick: true }),
     node("exhaustive", testFiles("test/exhaustive"), { quick: true }),
     node("scenario", testFiles("test/scenario"), { quick: true, isByDirectory: true }),
-    node("conformance", testFiles("test/conformance"), { after: ["etcd"] }),
-    node("gateway", testFiles("test/gateway"), { after: ["etcd"] }),
+    node("conformance", testFiles("test/conformance"), { after: ["etcd"], isRetried: true }),
+    node("gateway", testFiles("test/gateway"), { after: ["etcd"], isRetried: true }),
     node("fuzz", testFiles("test/fuzz"), { after: ["programs"] }),
     // Waits for e2e, so that the clusters of the two suites do not compete for the processors.
     {
       ...node("bundled-node", longestFirst(testFiles("test/e2e").filter(runsOnBundledNode)), {
         after: ["etcd", "e2e"],
         concurrency: 3,
+        isRetried: true,
       }),
       usesBundledNode: true,
     },

@@ -10,6 +10,7 @@ import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { memberFlags } from "../../src/testing/member-flags.js";
 import { packageRoot } from "./package-root.js";
+import { memberFailedLine, portTaken } from "./retries.js";
 import { hangMs } from "./until.js";
 
 /** How a process exited. One of the two fields is null. */
@@ -17,6 +18,10 @@ interface Exit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
 }
+
+/** Returns whether a process failed by itself. Tests stop processes with these four signals. */
+const isFailure = ({ code, signal }: Exit): boolean =>
+  signal === null ? code !== 0 : !["SIGKILL", "SIGTERM", "SIGINT", "SIGHUP"].includes(signal);
 
 /** Options for starting a member. `flags` are passed after the harness's own flags, so they take precedence. */
 export interface MemberOptions {
@@ -319,6 +324,9 @@ export class Member {
     if (this.#exit !== null) return;
     if (problem !== "") this.#lines.push(problem);
     this.#exit = exit;
+    const isSetupFailure = this.#lines.slice(-5).some((line) => portTaken.test(line));
+    if (isFailure(exit) && !isSetupFailure && process.env["REPORT_FAILED_MEMBERS"] === "1")
+      process.stderr.write(memberFailedLine);
     for (const waiter of this.#waiters) waiter.reject(new Error("ended"));
     resolve(exit);
   }

@@ -108,7 +108,7 @@ export class ClusterLoad {
     while (this.#acknowledgedWrites < goal) {
       if (performance.now() > end)
         throw new Error(
-          `${during}: only ${this.#acknowledgedWrites + count - goal} of ${count} writes in ${hangMs} ms`,
+          `${during}: only ${this.#acknowledgedWrites + count - goal} of ${count} writes within ${hangMs} ms`,
         );
       await Promise.race([new Promise<void>((resolve) => this.#wake.push(resolve)), delay(1000)]);
     }

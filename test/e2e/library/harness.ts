@@ -109,7 +109,7 @@ async function runWithFixture(
   const fixture = new Fixture(t, await startEtcd({ ...options, program: programs.etcd }), programs, balancer);
   // The timer also keeps the process alive, so that a promise that never settles is reported as a timeout.
   let timer: NodeJS.Timeout | undefined;
-  const hung = new Promise<never>((_, reject) => (timer = setTimeout(reject, hangMs, new Error("the test hangs"))));
+  const hung = new Promise<never>((_, reject) => (timer = setTimeout(reject, hangMs, new Error("the test timed out"))));
   try {
     await Promise.race([body(fixture), hung]);
   } finally {

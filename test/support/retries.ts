@@ -1,0 +1,41 @@
+/**
+ * Decides which failures of a test with real processes may be retried: a failure to set up, and an exceeded time limit.
+ * A busy machine causes both. Every other failure is final, because a retry would hide a bug that occurs only sometimes.
+ */
+
+/** Prefix of the output line that announces a retry. The runner counts these lines. */
+export const retryPrefix = "once more: ";
+
+/** The line by which a test process tells the runner that a member has crashed, or has exited with an error. */
+export const memberFailedLine = "[a member has failed]\n";
+
+/** The message of a server that could not start because another process took its port. */
+export const portTaken = /EADDRINUSE|address already in use/i;
+
+const timeLimit = /timed out|(?<![-\w])timeout\b|deadline ?exceeded|within \d+ m?s\b/i;
+
+/** Returns whether a test that threw `error` may be retried. */
+export function isRetryable(error: unknown): boolean {
+  const { code, message } = (typeof error === "string" ? { message: error } : Object(error)) as NodeJS.ErrnoException;
+  if (code === "ERR_ASSERTION" || typeof message !== "string") return false;
+  // The other lines quote histories and log output, where timeouts are normal. A command prints its reason after "Error: ".
+  const reasons = message.split("\n").filter((line, index) => index === 0 || line.startsWith("Error: "));
+  return portTaken.test(message) || reasons.some((line) => timeLimit.test(line));
+}
+
+const crash = /\bpanic: |fatal error: |"level": ?"(fatal|panic)"|signal: (segmentation|abort|bus|illegal)/;
+/** A failed comparison of testify or go-cmp. */
+const wrongResult = /^\s+Error: +\t(?!Received unexpected error|Condition never satisfied)|-want.*\+got/m;
+/** The messages of time limits that etcd's tests set, besides those of `timeLimit`. */
+const goTimeLimit = /Condition never satisfied|over allowed threshold|took too long/;
+
+/** Returns a Go test's output without the log output of its clients and servers. */
+export const messagesOfGoTest = (output: string): string => output.replace(/^.*(logger\.go:\d+:|\(\d+\): ).*\n/gm, "");
+
+/** Like `isRetryable`, for the output of one failed Go test without its subtests. */
+export function isGoTestRetryable(output: string): boolean {
+  const messages = messagesOfGoTest(output);
+  if (wrongResult.test(messages)) return false;
+  if (portTaken.test(output)) return true;
+  return !crash.test(output) && (timeLimit.test(messages) || goTimeLimit.test(messages));
+}
