@@ -15,6 +15,8 @@ const sendBytesMax = 1 << 20;
 const nearRevisions = 10_000;
 /** Maximum number of concurrent catch-up passes for watchers that lag by more than `nearRevisions`. */
 const farPassesMax = 3;
+/** Minimum number of a stream's held watchers that are released together. */
+const portionMin = 128;
 
 interface Pass {
   readonly catchUp: CatchUp;
@@ -27,6 +29,8 @@ export class CatchUps {
   /** Unsynced watchers that wait for a catch-up pass to start, however far they lag. */
   readonly #pending = emptyList();
   readonly #passes: Pass[] = [];
+  /** The streams of which only some held watchers have been released, each with the size of its next portion. */
+  readonly #nextPortions = new Map<WatchStream, number>();
   /**
    * Counter, modulo 2^32, that stamps each watcher when it starts waiting, so that the longest-waiting one is sent
    * events first. It starts just before the wraparound, so that this case is routinely exercised.
@@ -42,7 +46,7 @@ export class CatchUps {
 
   get hasWork(): boolean {
     // Waiting watchers may be unable to start before a running pass ends. Its prefetch wakes the apply loop.
-    if (this.#passes.length === 0) return this.#pending.first !== none;
+    if (this.#passes.length === 0) return this.#pending.first !== none || this.#nextPortions.size > 0;
     return this.#passes.some(({ catchUp }) => !catchUp.waitsForDisk);
   }
   /** Number of events buffered and not yet sent. */
@@ -62,12 +66,14 @@ export class CatchUps {
     this.#holdKeepingOrder(watcher);
   }
 
-  /** Queues the stream's paused watchers for catch-up. Called when its client has read what it was sent. */
-  release(stream: WatchStream): void {
-    for (let watcher = stream.held.first; watcher !== none; watcher = stream.held.first) {
-      this.#watchers.unlink(stream.held, watcher);
-      this.#queue(watcher);
-    }
+  /**
+   * Queues the stream's held watchers for catch-up. Called when its client has read `responses` responses.
+   *
+   * The stream has room for about as many again, and the other watchers would only be held once more. Releasing all of
+   * them each time would take quadratic time, so they are released in growing portions until the stream is full.
+   */
+  release(stream: WatchStream, responses: number): void {
+    this.#releasePortion(stream, Math.max(portionMin, 2 * responses));
   }
 
   /** Removes a watcher that is waiting for a catch-up pass to start or for its client to read. */
@@ -102,6 +108,7 @@ export class CatchUps {
    * round-robin, for those that lag more ("far").
    */
   work(): void {
+    if (this.#passes.length === 0 && this.#pending.first === none) this.#releaseNextPortions();
     if (this.#pending.first !== none) this.#startPasses();
     const near = this.#passes.find((pass) => pass.near);
     if (near !== undefined) this.#step(near);
@@ -110,6 +117,25 @@ export class CatchUps {
     this.#step(far);
     const at = this.#passes.indexOf(far);
     if (at !== -1) this.#passes.push(...this.#passes.splice(at, 1));
+  }
+
+  #releasePortion(stream: WatchStream, size: number): void {
+    const { held } = stream;
+    for (let left = size; left > 0 && held.first !== none; left--) {
+      const watcher = held.first;
+      this.#watchers.unlink(held, watcher);
+      this.#queue(watcher);
+    }
+    if (held.first === none) this.#nextPortions.delete(stream);
+    else this.#nextPortions.set(stream, 2 * size);
+  }
+
+  /** Continues with the streams that their last portion has not filled. The others wait for their clients to read. */
+  #releaseNextPortions(): void {
+    for (const [stream, size] of this.#nextPortions) {
+      if (this.#dependencies.responses.maySend(stream)) this.#releasePortion(stream, size);
+      else this.#nextPortions.delete(stream);
+    }
   }
 
   #moveToBack(watcher: Watcher): void {
@@ -170,5 +196,6 @@ export class CatchUps {
     this.#passes.splice(this.#passes.indexOf(pass), 1);
     pass.catchUp.end();
     this.#dependencies.joined(pass.catchUp.index);
+    this.#releaseNextPortions();
   }
 }

@@ -114,6 +114,7 @@ export class WatchResponses {
     if (stream.writableRequested) this.#unreadBytes -= stream.unreadBytes;
     stream.writableRequested = false;
     stream.unreadBytes = 0;
+    stream.unreadResponses = 0;
     stream.unreadControlBytes = 0;
   }
 
@@ -260,6 +261,7 @@ export class WatchResponses {
 
   #finish(stream: WatchStream, size: number, end: number): void {
     stream.unreadBytes += size;
+    stream.unreadResponses++;
     const requestsWritable = !stream.writableRequested && stream.unreadBytes >= this.#writableThreshold;
     if (requestsWritable) {
       stream.writableRequested = true;

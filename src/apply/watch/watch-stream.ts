@@ -29,6 +29,8 @@ export class WatchStream {
    * stream opened.
    */
   unreadBytes = 0;
+  /** Number of responses in `unreadBytes`. */
+  unreadResponses = 0;
   /** The part of `unreadBytes` that consists of responses without events. */
   unreadControlBytes = 0;
   /** Number of watchers with progress_notify. */

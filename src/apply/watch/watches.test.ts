@@ -588,3 +588,35 @@ test("such a watch is canceled as compacted if a snapshot replaces the store", a
     [5],
   );
 });
+
+for (const streams of [1, 4]) {
+  test(`the work of one put is linear in the number of watches on ${streams} streams`, async (t) => {
+    const harness = await WatchHarness.open();
+    const clients = Array.from({ length: streams }, (_, i) => harness.open(i + 1));
+    const watches = 4000;
+    for (let i = 0; i < watches; i++) harness.create((i % streams) + 1, { key: "a", end: "b" });
+    harness.settle();
+    const matched = t.mock.method(CatchUp.prototype, "matched");
+    harness.put("a", "v".repeat(2000));
+    harness.settle();
+    assert.equal(clients.flatMap(({ responses }) => eventsOf(responses)).length, watches);
+    assert.ok(matched.mock.callCount() < 3 * watches, `${matched.mock.callCount()} matches`);
+  });
+}
+
+test("held watches are released even if those before them are canceled, or do not fill the stream", async () => {
+  const { harness, client } = await open();
+  harness.create(1, { key: "large" });
+  for (let i = 0; i < 1000; i++) harness.create(1, { key: "a" });
+  harness.settle();
+  client.slow = true;
+  harness.put("large", "v".repeat(200_000));
+  harness.put("a");
+  harness.settle();
+  client.drainResponses();
+  harness.read(1);
+  for (let id = 1n; id <= 1000n; id++) if (id <= 200n || id > 800n) harness.cancel(1, id);
+  harness.settle();
+  assert.equal(eventsOf(client.responses).length, 600);
+  assert.equal(harness.watches.slowWatchers, 0);
+});

@@ -193,8 +193,8 @@ export class Watches {
     if (stream === undefined) return;
     if (kind === CallKind.Message) this.#request(stream, record);
     else if (kind === CallKind.Writable) {
+      this.#catchUps.release(stream, stream.unreadResponses);
       this.#responses.markRead(stream);
-      this.#catchUps.release(stream);
     }
   }
 
