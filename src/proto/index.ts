@@ -23,6 +23,7 @@
  * `raft-state.ts`.
  */
 export * from "./gen/index.js";
+export { canonicalize, isCanonical } from "./canonical.js";
 export {
   type EnumDescriptor,
   type FieldDescriptor,

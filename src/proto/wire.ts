@@ -3,7 +3,6 @@
  *
  * Decoding follows Go's parser (protobuf-go 1.36): the last value wins, sub-messages are merged, a known field with an
  * unexpected wire type counts as unknown, and packed and unpacked lists are equivalent. Unknown fields are dropped.
- * That is safe because requests are forwarded as their original bytes instead of being re-encoded.
  *
  * Thread: any. The only state is in the reader.
  */

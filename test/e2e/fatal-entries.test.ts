@@ -46,6 +46,20 @@ test("a member applies the puts in its WAL whose token had a revision of 2^63 or
   assert.equal((await site.read(ours)).keys, "12");
 });
 
+test("a member applies the entries in its WAL that have a client's own encoding", async (t) => {
+  const site = await Site.create(t);
+  await site.fill(ours);
+  const withHeader = (hex: string): Buffer => Buffer.concat([Buffer.from(hex.replaceAll(" ", ""), "hex"), entryOf({})]);
+  await commitEntries(site.dataDir, [
+    // A put of "b" after the key "x", with an overlong length; a transaction with a put of "a" in two parts.
+    withHeader("2207 0a0178 0a810062"),
+    withHeader("320c 120a 12030a0161 1203120176"),
+    // A delete of "b" with an empty range_end, and a field of the wrong wire type.
+    withHeader("2a07 0a0162 1200 1001"),
+  ]);
+  assert.equal((await site.read(ours)).keys, "11");
+});
+
 const bumpFlags = (by: bigint): string[] => [...asMember, `--bump-revision=${by}`, "--mark-compacted"];
 
 test("a restore rejects a bump beyond the supported revisions, and the highest bump that it accepts works", async (t) => {

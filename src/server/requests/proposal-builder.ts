@@ -1,12 +1,22 @@
 /**
  * Collects the proposals of one main thread wake-up (one pass over the newly arrived calls) into a single EntryBatch. A
- * client's request bytes are copied verbatim into an `InternalRaftRequest`, next to a header with the request ID, in
- * the field order that Go uses.
+ * request's bytes are copied into an `InternalRaftRequest`, next to a header with the request ID.
+ *
+ * Invariant: every entry has the canonical encoding (proto/canonical.ts), so that all etcd releases read it alike. A
+ * request with any other encoding is encoded again.
  *
  * Thread: main. The buffer is reused; `takeBatch` copies the batch out of it once.
  */
 import { ByteSlab, EntryBatch, fail, GrowableBuffer, normalEntryTypes } from "../../platform/base/index.js";
-import { RequestField, RequestHeaderTag, sizeVarint, writeVarint } from "../../proto/index.js";
+import {
+  canonicalize,
+  InternalRaftRequestDescriptor,
+  isCanonical,
+  RequestField,
+  RequestHeaderTag,
+  sizeVarint,
+  writeVarint,
+} from "../../proto/index.js";
 import { zeroRevision } from "../../state/auth/index.js";
 import type { Callers, Identity } from "./callers.js";
 import { requestIdVarintBytesMax, type RequestIdGenerator } from "./request-id.js";
@@ -62,10 +72,19 @@ export class ProposalBuilder {
   }
 
   /**
-   * Adds a request that `caller` has made: `bytes[start, end)` is the message of InternalRaftRequest's `field`.
-   * Returns false, and adds nothing, when the marshalled request is over the limit.
+   * Adds a request that `caller` has made: `bytes[start, end)` is the well-formed message of InternalRaftRequest's
+   * `field`. Returns false, and adds nothing, when the marshalled request is over the limit.
    */
   addRequest(field: number, bytes: Uint8Array, start: number, end: number, callId: number, caller: number): boolean {
+    // A tenant change is not a part of etcd's schema, and only etcd-ts reads it.
+    const type = InternalRaftRequestDescriptor.byNumber.get(field)?.message;
+    if (type === undefined || isCanonical(type, bytes, start, end))
+      return this.#add(field, bytes, start, end, callId, caller);
+    const canonical = canonicalize(type, bytes, start, end);
+    return this.#add(field, canonical, 0, canonical.length, callId, caller);
+  }
+
+  #add(field: number, bytes: Uint8Array, start: number, end: number, callId: number, caller: number): boolean {
     const identity = this.#callers.identityOf(caller);
     const from = this.#length;
     this.#reserve(end - start + overheadBytesMax + identity.user.length + identityBytesMax);
@@ -154,11 +173,14 @@ export class ProposalBuilder {
   }
 
   #writeUser(user: Uint8Array, authRevision: number): void {
-    this.#buffer.bytes[this.#length++] = RequestHeaderTag.Username;
-    this.#writeVarint(user.length);
-    this.#copy(user, 0, user.length);
+    if (user.length > 0) {
+      this.#buffer.bytes[this.#length++] = RequestHeaderTag.Username;
+      this.#writeVarint(user.length);
+      this.#copy(user, 0, user.length);
+    }
+    if (authRevision === zeroRevision) return;
     this.#buffer.bytes[this.#length++] = RequestHeaderTag.AuthRevision;
-    this.#writeVarint(authRevision === zeroRevision ? 0 : authRevision || this.#callers.authRevision);
+    this.#writeVarint(authRevision || this.#callers.authRevision);
   }
 
   /** Shifts the header to make space for a length varint of more than one byte, as a long user name needs. */
