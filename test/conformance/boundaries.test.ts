@@ -1,32 +1,20 @@
-/**
- * Sends every field of every RPC, and every token claim, with its boundary values (see boundaries/). No member may exit.
- *
- * A round runs three tests with one seed. MINUTES=n repeats rounds with consecutive seeds for that long, and sends all
- * cases in each instead of a sample. To repeat a round of such a run, pass its seed as SEED, with MINUTES=0.
- */
+/** Sends every field of every RPC, and every token claim, with its boundary values (see boundaries/). No member may exit. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { test, type TestContext } from "node:test";
+import type { TestContext } from "node:test";
 import { ours } from "../e2e/data-dir/harness.js";
-import { chooseSeed, clientv3Program, Cluster, etcdBinaries, Member } from "../support/index.js";
-import { newSeed, optionsWithFixedIds, stableLeaderFlags, waitForStorageVersion } from "../support/index.js";
+import { clientv3Program, Cluster, etcdBinaries, Member } from "../support/index.js";
+import { optionsWithFixedIds, stableLeaderFlags, waitForStorageVersion } from "../support/index.js";
 import { differenceOf, isExtension, separatesServers, stopsEtcd } from "./boundaries/etcd-rules.js";
 import { Clientv3Load } from "./boundaries/load.js";
-import { Round, type RoundOptions } from "./boundaries/round.js";
+import { processesOf, type Round } from "./boundaries/round.js";
+import { testInRounds } from "./boundaries/rounds.js";
 import { assertEqualContents, checkSurvival, contentsOf, waitForBackup } from "./boundaries/survival.js";
 
-const minutes = process.env["MINUTES"];
 const cache = await etcdBinaries();
 const clientv3 = await clientv3Program();
 const skip = cache.kind === "skipped" ? cache.reason : clientv3 === null && "Go is missing";
 const etcd = cache.kind === "ready" ? [cache.binaries.etcd] : [];
-
-/** A low --max-request-bytes keeps the cases at the size limits cheap. One in four long rounds uses the default. */
-function optionsOf(seed: number): RoundOptions {
-  if (minutes === undefined) return { seed, pairs: 500, stride: 13, sizeLimitStride: 13, requestBytesMax: 96 << 10 };
-  if (seed % 4 === 0) return { seed, pairs: 1000, stride: 1, sizeLimitStride: 17, requestBytesMax: 1536 << 10 };
-  return { seed, pairs: 1000, stride: 1, sizeLimitStride: 1, requestBytesMax: 96 << 10 };
-}
 
 async function compareWithEtcd(round: Round): Promise<void> {
   const members = await Promise.all(
@@ -75,8 +63,6 @@ async function startCluster(round: Round, others: readonly (readonly string[])[]
   return cluster;
 }
 
-const processesOf = ({ members }: Cluster): Member[] => members.map(({ member }) => member!);
-
 async function sendThroughEtcd(round: Round): Promise<void> {
   const cluster = await startCluster(round, [etcd]);
   // A quarter of the requests go to etcd-ts, whose entries must not stop etcd either.
@@ -111,10 +97,4 @@ const scenarios = {
   "three members serve clientv3 during boundary values, and the store survives": sendDuringLoad,
 };
 
-const endMs = performance.now() + Number(minutes ?? 0) * 60_000;
-let seed = minutes === undefined ? chooseSeed() : newSeed();
-do {
-  const options = optionsOf(seed++);
-  for (const [name, scenario] of Object.entries(scenarios))
-    await test(`${name} (seed ${options.seed})`, { skip }, (t) => scenario(new Round(t, options), t));
-} while (performance.now() < endMs && skip === false);
+await testInRounds(scenarios, skip);

@@ -14,6 +14,7 @@ import {
   kubernetesObjectsProgram,
   nodeBinDir,
   nodeVersions,
+  oldestEtcd36Version,
   previousServer,
   releaseArtifact,
   sandboxSkip,
@@ -30,7 +31,7 @@ async function preparePrograms(): Promise<void> {
   })();
   // Build sequentially, because the programs share many compiled packages, in the order in which tests need them.
   for (const name of ["e2e", "common"] as const) await etcdTests(name);
-  for (const version of etcdVersions) await etcdRelease(version);
+  for (const version of [...etcdVersions, oldestEtcd36Version]) await etcdRelease(version);
   for (const part of ["storage", "factory"] as const) await apiserverTests(part);
   await kubernetesObjectsProgram();
   await alertsProgram();

@@ -18,6 +18,7 @@ export const extendedFiles: readonly string[] = [
     "conformance",
     "lease",
     "membership",
+    "older-releases",
     "watch",
   ]),
   ...inDirectory("test/fuzz", ["json", "proto", "txn"]),

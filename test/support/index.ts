@@ -85,6 +85,8 @@ export {
   etcd35Version,
   etcdRelease,
   etcdVersions,
+  oldestEtcd36Version,
+  supportedEtcdVersions,
   previousRelease,
   previousServer,
 } from "./releases.js";

@@ -17,6 +17,18 @@ export const etcd35Version = "3.5.36";
 /** One release of each etcd minor version whose data directories etcd-ts must handle. */
 export const etcdVersions: readonly string[] = [etcd34Version, etcd35Version, previousEtcdVersion, etcdVersion];
 
+/** The oldest release of etcd 3.6. It lacks every fix that has changed how an entry is applied. */
+export const oldestEtcd36Version = "3.6.0";
+/** The oldest and the newest release of each minor version that can run in one cluster with etcd-ts. */
+export const supportedEtcdVersions: readonly string[] = [
+  "3.5.21",
+  "3.5.37",
+  oldestEtcd36Version,
+  "3.6.18",
+  "3.7.0",
+  etcdVersion,
+];
+
 const succeeds = (program: string, args: readonly string[]): Promise<boolean> =>
   run(program, args, { cwd: packageRoot }).then(
     () => true,

@@ -4,7 +4,8 @@
  *
  * Thread: main.
  */
-import { ErrInvalidAuthToken, ErrUserEmpty, type EtcdError } from "../../proto/errors/index.js";
+import { copyOf } from "../../platform/base/index.js";
+import { ErrInvalidAuthToken, ErrTooManyRequests, ErrUserEmpty, type EtcdError } from "../../proto/errors/index.js";
 import { anonymousCaller, invalidTokenCaller, type MemberCore, Permission } from "../../server/index.js";
 import type { CallContext } from "./call-context.js";
 import type { HeldCall, HeldCalls } from "./held-calls.js";
@@ -85,6 +86,19 @@ export class CallAuthorizer {
     this.#core.requests.permissions.check(record.caller, permission, low, high, (error) =>
       this.#resume(call, error === null ? run : () => deny(error)),
     );
+  }
+
+  /** Waits until this member has caught up with the cluster. Then checks the permissions of a transaction. */
+  checkTxn(done: (error: EtcdError | null) => void): void {
+    if (this.#held.isHalfFull) return this.#call.fail(new ErrTooManyRequests());
+    const { caller } = this.#call.record;
+    const txn = copyOf(...this.#call.request());
+    const call = this.#held.hold(this.#call.record);
+    const resume = (error: EtcdError | null): void => this.#resume(call, () => done(error));
+    this.#core.cluster.barriers.linearizable((error) => {
+      if (error === null) this.#core.requests.permissions.check(caller, Permission.Txn, 0, 0, resume, txn);
+      else resume(error);
+    });
   }
 
   ifAdministrator(run: () => void): void {

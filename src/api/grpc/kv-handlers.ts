@@ -5,7 +5,7 @@
  *
  * Thread: main. These are the hot path: requests are read in place and never decoded into objects.
  */
-import { GrpcCode, keyIndexFullError, type EtcdError } from "../../proto/errors/index.js";
+import { ErrCorrupt, ErrNoSpace, GrpcCode, keyIndexFullError, type EtcdError } from "../../proto/errors/index.js";
 import {
   type DeleteRangeFields,
   type PutFields,
@@ -14,8 +14,10 @@ import {
   type TxnRequest,
 } from "../../proto/index.js";
 import type { EtcdServer } from "../../server/index.js";
+import type { CallAuthorizer } from "./call-authorizer.js";
 import type { CallContext } from "./call-context.js";
 import type { Throttle } from "./call-throttle.js";
+import { mayBypassNoSpace, mayBypassPermissions } from "./older-releases.js";
 import { KvValidator } from "./validate-kv.js";
 import { hasPut, isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
 import type { WriteQueue } from "./write-queue.js";
@@ -24,12 +26,14 @@ export class KvHandlers {
   readonly #server: EtcdServer;
   readonly #call: CallContext;
   readonly #writes: WriteQueue;
+  readonly #authorizer: CallAuthorizer;
   readonly #validator: KvValidator;
 
-  constructor(server: EtcdServer, call: CallContext, writes: WriteQueue) {
+  constructor(server: EtcdServer, call: CallContext, writes: WriteQueue, authorizer: CallAuthorizer) {
     this.#server = server;
     this.#call = call;
     this.#writes = writes;
+    this.#authorizer = authorizer;
     this.#validator = new KvValidator({ txnOpsMax: server.config.maxTxnOps });
   }
 
@@ -64,7 +68,7 @@ export class KvHandlers {
     const { txn } = this.#validator;
     if (!this.requireValidWrite(RequestField.Txn, error, txn)) return;
     if (!throttle.admit(txn) || (hasPut(txn) && !this.#writes.admit(this.#call.record))) return;
-    if (!isTxnReadonly(txn)) this.#call.propose(RequestField.Txn);
+    if (!isTxnReadonly(txn)) this.#proposeTxn(txn);
     else if (isTxnSerializable(txn)) this.#call.serveLocally();
     else this.#call.readLinearizable();
   }
@@ -89,6 +93,22 @@ export class KvHandlers {
     else if (keyIndex.rejects(field, bytes, messageStart, messageEnd)) this.#call.fail(keyIndexFullError());
     else return true;
     return false;
+  }
+
+  /** Proposes a transaction, unless this member would reject its entry while an older etcd member would apply it. */
+  #proposeTxn(txn: TxnRequest): void {
+    const { space, clusterVersion } = this.#server.core;
+    const needsCheck =
+      (space.hasNoSpaceAlarm && mayBypassNoSpace(txn)) ||
+      (this.#authorizer.isEnabled && mayBypassPermissions(txn, clusterVersion));
+    if (!needsCheck) return this.#call.propose(RequestField.Txn);
+    const addsData = hasPut(txn);
+    this.#authorizer.checkTxn((denial) => {
+      // As when an entry is applied, an alarm takes precedence.
+      const error = addsData && space.hasNoSpaceAlarm ? new ErrNoSpace() : denial;
+      if (error === null) this.#call.propose(RequestField.Txn);
+      else this.#call.fail(space.isCorrupt ? new ErrCorrupt() : error);
+    });
   }
 
   #read(error: EtcdError | undefined, throttle: Throttle): void {

@@ -75,6 +75,7 @@ import { KvHandlers } from "./kv-handlers.js";
 import { LeaderStreams } from "./leader-streams.js";
 import { LeaseService, renewedLease } from "./lease-service.js";
 import { type HandedOverPath, methodIndex, servedMethods, type ServedPath } from "./methods.js";
+import { isFatalAlarm } from "./older-releases.js";
 import { SnapshotCatchUp } from "./snapshot-catch-up.js";
 import type { WriteQueue } from "./write-queue.js";
 
@@ -138,7 +139,7 @@ export class Router {
     this.#identities = options.identities;
     this.#handedOver = options.handedOver;
     this.#load = options.load;
-    this.#kv = new KvHandlers(server, options.call, options.writes);
+    this.#kv = new KvHandlers(server, options.call, options.writes, options.authorizer);
     this.#health = new HealthService(server, options);
     this.#leases = new LeaseService(server);
     this.#auth = new AuthService(server, options.logger);
@@ -371,9 +372,12 @@ export class Router {
   #alarm(): void {
     if (!this.#call.requireWellFormed(AlarmRequestDescriptor)) return;
     const { bytes, messageStart, messageEnd } = this.#call.record;
-    const { action } = decodeAlarmRequest(bytes, messageStart, messageEnd);
+    const request = decodeAlarmRequest(bytes, messageStart, messageEnd);
+    const { action } = request;
     const propose = (): void => {
-      if (action >= 0 && action <= alarmActionMax) this.#call.propose(RequestField.Alarm);
+      if (isFatalAlarm(request, this.#server.core.clusterVersion))
+        this.#call.fail(new EtcdError(GrpcCode.InvalidArgument, "etcdserver: unknown alarm type"));
+      else if (action >= 0 && action <= alarmActionMax) this.#call.propose(RequestField.Alarm);
       // An unknown action crashes an etcd member, so none is ever proposed.
       else this.#call.fail(new EtcdError(GrpcCode.InvalidArgument, "etcdserver: unknown alarm action"));
     };

@@ -31,8 +31,11 @@ export const InternalOp = {
 } as const;
 export type InternalOp = (typeof InternalOp)[keyof typeof InternalOp];
 
-/** Permissions that the main thread can query for a caller, either for the lease that the query names or in general. */
-export const Permission = { Administration: 1, RenewLease: 2, ReadLease: 3, ReadLeases: 4 } as const;
+/**
+ * Permissions that the main thread can query for a caller: in general, for the lease that the query names, or for the
+ * TxnRequest in its tail.
+ */
+export const Permission = { Administration: 1, RenewLease: 2, ReadLease: 3, ReadLeases: 4, Txn: 5 } as const;
 export type Permission = (typeof Permission)[keyof typeof Permission];
 
 const fieldBytes = 24;

@@ -1,6 +1,6 @@
 /**
- * Serves the main thread's permission queries, for administration and for lease operations. A lease can have any number
- * of keys, so they are checked in slices, each against the user's permissions at that time.
+ * Serves the main thread's permission queries, for administration, transactions and lease operations. A lease can have
+ * any number of keys, so they are checked in slices, each against the user's permissions at that time.
  */
 import { Access } from "../../state/auth/index.js";
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
@@ -39,6 +39,10 @@ export class Permissions {
     if (call.op !== InternalOp.Permission) return false;
     const { authorizer, fatal } = this.#options;
     const { operand: permission, number: token, idLow: low, idHigh: high } = call;
+    if (permission === Permission.Txn) {
+      this.#postResult(token, authorizer.checkTxn(bytes, call.tailStart, call.tailEnd));
+      return true;
+    }
     const rejection =
       permission === Permission.Administration ? authorizer.checkAdmin() : authorizer.checkAuthenticated(caller);
     if (rejection !== null || authorizer.checkAdmin() === null) this.#postResult(token, rejection);

@@ -176,6 +176,11 @@ export class SpaceGuard {
     return !this.#isRaised && !this.#dependencies.view.isServingLearner;
   }
 
+  /** Whether a NOSPACE alarm is active for any member. */
+  get hasNoSpaceAlarm(): boolean {
+    return this.#alarms.some((active) => active.alarm === AlarmType.NOSPACE);
+  }
+
   /** Whether a CORRUPT alarm is active for any member. */
   get isCorrupt(): boolean {
     return this.#alarms.some((active) => active.alarm === AlarmType.CORRUPT);

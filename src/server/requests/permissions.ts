@@ -27,13 +27,20 @@ export class Permissions {
 
   /**
    * Checks whether `caller` has `permission`. `low` and `high` are the halves of the lease ID, if the check concerns a
-   * lease.
+   * lease. `txn` is the request for `Permission.Txn`.
    */
-  check(caller: number, permission: Permission, low: number, high: number, done: PermissionDone): void {
+  check(
+    caller: number,
+    permission: Permission,
+    low: number,
+    high: number,
+    done: PermissionDone,
+    txn?: Uint8Array,
+  ): void {
     if (!this.#callers.isAuthOn) return done(null);
     const token = ++this.#token;
     this.#waiting.set(token, done);
-    this.#calls.add(0, 0, InternalOp.Permission, permission, low, high, token, undefined, caller);
+    this.#calls.add(0, 0, InternalOp.Permission, permission, low, high, token, txn, caller);
     this.#calls.flush();
   }
 

@@ -1,7 +1,7 @@
 /**
  * Derives the boundary cases from the schema. A case is a valid request in which one field, at any depth, has a boundary
- * value of its type. A new RPC or field is covered without a change here, although it reaches more code once
- * `validValues` has an entry for it.
+ * value of its type, or an unusual encoding. A new RPC or field is covered without a change here, although it reaches
+ * more code once `validValues` has an entry for it.
  */
 import {
   methods,
@@ -205,20 +205,57 @@ function unknownField(depth: number): Entry {
   return [field, { wire: Buffer.alloc(depth), json: "[".repeat(depth) + "]".repeat(depth) }];
 }
 
+/** Returns the replacement that keeps a field, and gives it a value other than the default if it is absent. */
+function validOf(field: FieldDescriptor): Replace {
+  const { message } = field;
+  const scalar = field.type === "bytes" || field.type === "string" ? Buffer.of(0) : 1n;
+  return (current, context) =>
+    current.length > 0 ? current : [[field, message ? validFields(message, context) : scalar]];
+}
+
+/** Returns the encodings of a field of `type` that protobuf allows, but that Go's encoders never produce. */
+function encodingsOf(type: MessageDescriptor, field: FieldDescriptor): (readonly [label: string, replace: Replace])[] {
+  const valid = validOf(field);
+  const from =
+    (change: (entry: Entry, context: Context) => Fields): Replace =>
+    (current, context) =>
+      change(valid(current, context)[0]!, context);
+  const isVarint = !["bytes", "string", "message"].includes(field.type);
+  const empty: Entry = [field, field.message ? [] : isVarint ? 0n : Buffer.alloc(0)];
+  const encodings: (readonly [string, Replace])[] = [
+    ["as an explicit default", () => [empty]],
+    ["before its default", from((entry) => [entry, empty])],
+    ["after its default", from((entry) => [empty, entry])],
+    ["with overlong varints", from(([, value]) => [[field, value, "overlong"]])],
+  ];
+  const mistyped: Entry = [{ ...field, name: "unknown" }, isVarint ? Buffer.of(1) : 1n];
+  if (!storesUnknownFields(type)) encodings.push(["with another wire type", from((entry) => [entry, mistyped])]);
+  const split = ([, value]: Entry): Fields =>
+    isFields(value) ? value.map((part) => [field, [part]]) : [[field, value]];
+  if (field.message !== undefined) encodings.push(["in parts", from(split)]);
+  for (const other of type.fields.filter((each) => each !== field && (each.oneof ?? null) === field.oneof))
+    encodings.push([`around ${other.name}`, from((entry, context) => [entry, ...validOf(other)([], context), entry])]);
+  return encodings.map(([label, replace]) => [`${encodedLabel} ${label}`, replace]);
+}
+
+/** The word in the label of each case that exists only in protobuf's wire format, and not in JSON. */
+export const encodedLabel = "wire-encoded";
+
+/** etcd stores the unknown fields of a permission and of a user's options, which etcd-ts drops. */
+const storesUnknownFields = ({ name }: MessageDescriptor): boolean => name.startsWith("authpb.");
+
 /** Returns the replacements for one field. */
 function replacementsOf(field: FieldDescriptor): (readonly [label: string, replace: Replace])[] {
   const { message, repeated, name } = field;
   const scalars = scalarsOf(field);
-  const valid: Replace = (current, context) =>
-    current.length > 0 ? current : [[field, message ? validFields(message, context) : scalars[1]![1]]];
+  const valid = validOf(field);
   const replacements: (readonly [string, Replace])[] = [
     ["absent", () => []],
     ["twice", (current, context) => [...valid(current, context), ...valid(current, context)]],
     ...scalars.map(([label, value]) => [label, () => [[field, value]]] as const satisfies readonly [string, Replace]),
   ];
   if (message !== undefined) replacements.push(["empty", () => [[field, []]]]);
-  // etcd stores the unknown fields of a permission and of a user's options, which etcd-ts drops.
-  if (message !== undefined && !message.name.startsWith("authpb.")) {
+  if (message !== undefined && !storesUnknownFields(message)) {
     const extended: Replace = (_, context) => [[field, [...validFields(message, context), unknownField(1)]]];
     replacements.push(["with an unknown field", extended]);
   }
@@ -279,7 +316,9 @@ function sizeMutationsOf(type: MessageDescriptor, path: readonly FieldDescriptor
 function mutationsOf(type: MessageDescriptor): Mutation[] {
   const ofFields = pathsOf(type).flatMap((path) => {
     const name = path.map((field) => field.name).join(".");
-    const replaced = replacementsOf(path.at(-1)!).map(([label, replace]): Mutation => ({
+    const field = path.at(-1)!;
+    const replacements = [...replacementsOf(field), ...encodingsOf(path.at(-2)?.message ?? type, field)];
+    const replaced = replacements.map(([label, replace]): Mutation => ({
       label: `${name}: ${label}`,
       apply: (request, context) => replaceAt(type, request, path, (current) => replace(current, context), context),
     }));

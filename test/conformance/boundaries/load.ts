@@ -2,6 +2,7 @@
 import { spawn, type ChildProcessByStdio } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
+import { until } from "../../support/index.js";
 import { rootPassword, type Step } from "./session.js";
 
 /** Steps that may rightly fail the load's calls: they delete its key, raise an alarm, set a quota or end its token. */
@@ -31,11 +32,26 @@ export class Clientv3Load {
     this.#running ??= this.#roundTrip(label).finally(() => (this.#running = null));
   }
 
-  async #roundTrip(label: string): Promise<void> {
+  /** Waits for the round trip in flight. */
+  async idle(): Promise<void> {
+    await this.#running;
+  }
+
+  /** Makes round trips while `restart` runs. Their calls may fail, but must not lose a write. */
+  async during(restart: () => Promise<void>): Promise<void> {
+    await this.idle();
+    this.#isDisrupted = false;
+    let isOver = false;
+    const restarted = restart().finally(() => (isOver = true));
+    const load = until(() => this.#roundTrip("a restart", /^(put|get): /).then(() => isOver), "the restart ends");
+    await Promise.all([restarted, load]);
+  }
+
+  async #roundTrip(label: string, allowedError?: RegExp): Promise<void> {
     this.#child.stdin.write("\n");
     const { value = "the client has exited" } = (await this.#results.next()) as { value?: string };
     if (value === "ok") this.roundTrips++;
-    else if (!this.#isDisrupted) this.failures.push(`${value} during ${label}`);
+    else if (!this.#isDisrupted && allowedError?.test(value) !== true) this.failures.push(`${value} during ${label}`);
   }
 
   async close(): Promise<void> {

@@ -11,8 +11,8 @@ export interface Encoded {
 }
 
 export type Value = bigint | Buffer | Encoded | Fields;
-/** One occurrence of a field. */
-export type Entry = readonly [field: FieldDescriptor, value: Value];
+/** One occurrence of a field. If it is overlong, its tag and its length or value each have a needless byte. */
+export type Entry = readonly [field: FieldDescriptor, value: Value, encoding?: "overlong"];
 export type Fields = readonly Entry[];
 
 export const isFields = (value: Value | undefined): value is Fields => Array.isArray(value);
@@ -24,10 +24,16 @@ export function varint(value: bigint | number): Buffer {
   return Buffer.of(...bytes, Number(rest));
 }
 
-function wireOfEntry([{ number }, value]: Entry): Buffer[] {
-  if (typeof value === "bigint") return [varint(number * 8), varint(value)];
+function overlongVarint(value: bigint | number): Buffer {
+  const shortest = varint(value);
+  return shortest.length === 10 ? shortest : Buffer.of(...shortest.map((byte) => byte | 0x80), 0);
+}
+
+function wireOfEntry([{ number }, value, encoding]: Entry): Buffer[] {
+  const encode = encoding === "overlong" ? overlongVarint : varint;
+  if (typeof value === "bigint") return [encode(number * 8), encode(value)];
   const bytes = isFields(value) ? wireOf(value) : Buffer.isBuffer(value) ? value : value.wire;
-  return [varint(number * 8 + 2), varint(bytes.length), bytes];
+  return [encode(number * 8 + 2), encode(bytes.length), bytes];
 }
 
 export const wireOf = (fields: Fields): Buffer => Buffer.concat(fields.flatMap(wireOfEntry));

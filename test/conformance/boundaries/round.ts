@@ -4,8 +4,8 @@ import { createServer, type AddressInfo } from "node:net";
 import { once } from "node:events";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { Prng, temporaryDirOf, type Member } from "../../support/index.js";
-import { requestCases } from "./cases.js";
+import { Prng, temporaryDirOf, type Cluster, type Member } from "../../support/index.js";
+import { encodedLabel, requestCases } from "./cases.js";
 import { fieldsOf, type Plain } from "./message.js";
 import { hasJsonRoute, methodOf, Session, type Step } from "./session.js";
 import { tokenCases, tokenSecret } from "./tokens.js";
@@ -28,8 +28,13 @@ const tokenRequests: Readonly<Record<string, Plain>> = {
   "Auth/AuthStatus": {},
 };
 
-/** Cases that a stride never skips: the values that become database keys, or part of an entry's header. */
-const alwaysSent = /Add (name|peerURLs): [^:]*$|Put token revision/;
+/**
+ * Cases that a stride never skips: the values that become database keys or part of an entry's header, and the encoding
+ * on which etcd's releases are known to disagree.
+ */
+const alwaysSent = /Add (name|peerURLs): [^:]*$|Put token revision|range_end: \S+ as an explicit default$/;
+
+export const processesOf = ({ members }: Cluster): Member[] => members.map(({ member }) => member!);
 
 export class Round {
   /** A directory for the servers' files. */
@@ -45,6 +50,10 @@ export class Round {
     this.#options = options;
     this.dir = temporaryDirOf(t);
     writeFileSync(join(this.dir, "secret"), tokenSecret);
+  }
+
+  get seed(): number {
+    return this.#options.seed;
   }
 
   /** The flags that every server of the round needs. */
@@ -83,10 +92,11 @@ export class Round {
     sessions: readonly Session[],
     members: readonly Member[],
     send: (step: Step) => Promise<void>,
+    seed = this.#options.seed,
   ): Promise<void> {
     const recent: string[] = [];
     const sendAll = async (): Promise<void> => {
-      for (const [phase, steps] of this.#plan().entries()) {
+      for (const [phase, steps] of this.#plan(seed).entries()) {
         for (const session of sessions) await session.setAuth(phase === 1);
         for (const step of steps) {
           if (recent.push(step.label) > 3) recent.shift();
@@ -108,13 +118,13 @@ export class Round {
       await Promise.allSettled(exits);
       const fatal = members.flatMap(({ log }) => log.filter((line) => /"level":"(fatal|panic)"|^panic/.test(line)));
       const details = [(error as Error).message, ...fatal.map((line) => line.slice(0, 1000))].join("\n");
-      throw new Error(`seed ${this.#options.seed}, after\n  ${recent.join("\n  ")}\n${details}`, { cause: error });
+      throw new Error(`seed ${seed}, after\n  ${recent.join("\n  ")}\n${details}`, { cause: error });
     }
   }
 
   /** Returns the steps without authentication and those with it, each in random order and with a random transport. */
-  #plan(): readonly Step[][] {
-    const { seed, pairs, stride, sizeLimitStride } = this.#options;
+  #plan(seed: number): readonly Step[][] {
+    const { pairs, stride, sizeLimitStride } = this.#options;
     const prng = new Prng(seed);
     let position = seed;
     const isSent = (label: string, everyNth: number): boolean => position++ % everyNth === 0 || alwaysSent.test(label);
@@ -135,7 +145,7 @@ export class Round {
         .map((step) => ({ step, order: prng.uint32() }))
         .toSorted((a, b) => a.order - b.order)
         .map(({ step }) => {
-          const usesJson = hasJsonRoute(step.method) && prng.oneIn(2);
+          const usesJson = hasJsonRoute(step.method) && !step.label.includes(encodedLabel) && prng.oneIn(2);
           const label = `${step.label} (${usesJson ? "JSON" : "gRPC"}${phase === 1 ? ", authenticated" : ""})`;
           return { ...step, label, usesJson, serial: serial++ };
         }),

@@ -149,13 +149,15 @@ export class Session {
     const reply = await client.raw({ ...call, ...(serverStreams && { messagesMax: 1 }) });
     const [first] = reply.messages;
     if (first === undefined) return { code: reply.status, message: reply.message, body: {} };
-    // protobufjs cannot decode deeply nested messages.
-    const isDeep = /request_txn: \d+ levels/.test(step.label);
-    return {
-      code: 0,
-      message: "",
-      body: isDeep ? { bytes: base64(first) } : decodeMessage(response.name, first).plain,
-    };
+    // protobufjs cannot decode deeply nested messages, or the names in invalid UTF-8 that etcd 3.6 returns.
+    const undecoded = { code: 0, message: "", body: { bytes: base64(first) } };
+    if (/request_txn: \d+ levels/.test(step.label)) return undecoded;
+    try {
+      return { ...undecoded, body: decodeMessage(response.name, first).plain };
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "ERR_ENCODING_INVALID_ENCODED_DATA") return undecoded;
+      throw error;
+    }
   }
 
   async #sendJson(step: Step, headers: Readonly<Record<string, string>>): Promise<Outcome> {
@@ -201,7 +203,7 @@ export class Session {
 
   /** Restores what a successful case has removed, and removes what it has added if that would affect later cases. */
   async #undo({ method: { name, path }, label }: Step, { body }: Outcome): Promise<void> {
-    if (/Delete$|Revoke|ChangePassword/.test(name) && path.includes("Auth")) await this.#createUser();
+    if (/Delete$|Revoke|ChangePassword|GrantPermission/.test(name) && path.includes("Auth")) await this.#createUser();
     if (name === "AuthEnable" || name === "AuthDisable") await this.setAuth(this.#hasAuth);
     else if (/^(User|Role)(?!Get|List)/.test(name)) await this.#readAuthRevision();
     else if (/^Member(?!List|Update)/.test(name)) await this.#resetMembers();
@@ -227,6 +229,9 @@ export class Session {
   async #createUser(): Promise<void> {
     await this.#call("Auth/UserAdd", { name: "u", password: "p" });
     await this.#call("Auth/UserChangePassword", { name: "u", password: "p" });
+    // The order of more than 12 permissions is unspecified, and has its own tests.
+    const { body } = await this.#call("Auth/RoleGet", { role: "r" });
+    if (listOf(body["perm"]).length > 10) await this.#mustCall("Auth/RoleDelete", { role: "r" });
     await this.#call("Auth/RoleAdd", { name: "r" });
     await this.#mustCall("Auth/UserGrantRole", { user: "u", role: "r" });
     const perm = { permType: 2, key: base64("k"), range_end: base64("l") };

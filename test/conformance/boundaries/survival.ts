@@ -1,7 +1,9 @@
 /** Checks that the store which a round has left survives every way in which it is copied or reloaded. */
 import assert from "node:assert/strict";
+import { isUtf8 } from "node:buffer";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { encodeRangeRequest, FieldCursor } from "../../../src/proto/index.js";
 import { asMember, etcdutl, ours, succeed } from "../../e2e/data-dir/harness.js";
 import { callOn, GrpcClient, Member, optionsWithFixedIds, readMetric, until } from "../../support/index.js";
 import type { Cluster, ClusterMember, Json } from "../../support/index.js";
@@ -9,20 +11,40 @@ import { listOf } from "./session.js";
 
 type Contents = Readonly<Record<string, Json>>;
 
+/**
+ * Calls a method whose response is a list, and returns its encoded items, with one character per byte. They are not
+ * decoded, because etcd 3.6 accepts names that are not UTF-8.
+ */
+async function authList(client: GrpcClient, method: string, name?: string): Promise<string[]> {
+  // The name has the number and the wire type of a range's key.
+  const request = encodeRangeRequest({ key: Buffer.from(name ?? "", "latin1") });
+  const { status, message, messages } = await client.unary(`/etcdserverpb.Auth/${method}`, request);
+  assert.equal(status, 0, message);
+  const [bytes, cursor, items] = [Buffer.from(messages[0]!), new FieldCursor(), [] as string[]];
+  for (cursor.reset(bytes, 0, bytes.length); cursor.next();)
+    if (cursor.tag >>> 3 === 2) items.push(bytes.toString("latin1", cursor.start, cursor.end));
+  return items;
+}
+
+/** Omits the names that are not UTF-8. etcd lists only some of them, and etcd-ts lists them after U+FFFD. */
+const validNames = (names: readonly string[]): string[] =>
+  names.filter((name) => isUtf8(Buffer.from(name, "latin1")) && !/^\xef\xbf\xbd./s.test(name));
+
 /** Returns the hash of the keys' history, and all users, roles and lease TTLs. */
 export async function contentsOf(port: number): Promise<Contents> {
   const client = new GrpcClient(port);
   try {
     // The first call is linearizable, so the member has applied every write when it responds.
-    const { users = [], header } = await callOn(client, "Auth/UserList", {});
-    const { roles = [] } = await callOn(client, "Auth/RoleList", {});
+    const { header } = await callOn(client, "Auth/AuthStatus", {});
+    const users = validNames(await authList(client, "UserList"));
+    const roles = validNames(await authList(client, "RoleList"));
     // After a compaction at revision 0, a request without a revision gets that compaction's cached hash, as on etcd.
     const revision = (header as Contents)["revision"]!;
     const { hash = 0, compact_revision: compacted = 0 } = await callOn(client, "Maintenance/HashKV", { revision });
     const { leases } = await callOn(client, "Lease/LeaseLeases", {});
     const details: Json[] = [];
-    for (const name of users as string[]) details.push((await callOn(client, "Auth/UserGet", { name }))["roles"] ?? []);
-    for (const role of roles as string[]) details.push((await callOn(client, "Auth/RoleGet", { role }))["perm"] ?? []);
+    for (const name of users) details.push(await authList(client, "UserGet", name));
+    for (const name of roles) details.push(await authList(client, "RoleGet", name));
     // Each server chooses its own ID for a lease that was requested without one.
     const ttls: string[] = [];
     for (const lease of listOf(leases))
@@ -33,12 +55,18 @@ export async function contentsOf(port: number): Promise<Contents> {
   }
 }
 
-/** Throws with the beginning of each part that differs. A whole part can be megabytes long. */
+/** Shows two values from shortly before their first difference. A whole value can be megabytes long. */
+function firstDifference(actual: Json | undefined, expected: Json | undefined): string {
+  const [a, b] = [JSON.stringify(actual), JSON.stringify(expected)];
+  let at = 0;
+  while (at < a.length && a[at] === b[at]) at++;
+  return [a, b].map((text) => text.slice(Math.max(0, at - 50), at + 150)).join(" instead of ");
+}
+
 export function assertEqualContents(actual: Contents, expected: Contents, when: string): void {
-  const excerpt = (value: Json | undefined): string => JSON.stringify(value).slice(0, 300);
   const differences = Object.keys(expected)
     .filter((part) => !isDeepStrictEqual(actual[part], expected[part]))
-    .map((part) => `${part}: ${excerpt(actual[part])} instead of ${excerpt(expected[part])}`);
+    .map((part) => `${part}: ${firstDifference(actual[part], expected[part])}`);
   assert.ok(differences.length === 0, `the contents differ ${when}:\n${differences.join("\n")}`);
 }
 
