@@ -3,7 +3,7 @@
  * Thread: main.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { resolve } from "node:path";
+import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import {
   AlarmBoard,
@@ -147,7 +147,7 @@ class ClientApi implements Api {
       logsDebug: config.logLevel === "debug",
       slowAfterMs: config.warningUnaryRequestDuration,
     });
-    const socket = resolve(config.dataDir, "member", "http.sock");
+    const socket = join(config.dataDir, "member", "http.sock");
     this.#sockets = {
       clients: new EdgeSocket(socket),
       metrics: new EdgeSocket(`${socket}-m`),

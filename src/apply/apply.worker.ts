@@ -13,7 +13,7 @@ import {
   pendingReplyBytes,
   replyBatch,
 } from "../platform/native/index.js";
-import { nameThread, profileThread, sampleHeap, SeededPrng, threadTask } from "../platform/base/index.js";
+import { nameThread, profileThread, sampleHeap, SeededPrng, threadTask, timerMsMax } from "../platform/base/index.js";
 import { createRebuildStarter } from "../jobs/index.js";
 import { ApplyThread, postFatal } from "./apply-thread.js";
 import type {
@@ -59,7 +59,7 @@ async function start(init: ApplyInit): Promise<void> {
     schedule: (run) => void setImmediate(run),
     sleep: (milliseconds) => new Promise((resolve) => void setTimeout(resolve, milliseconds)),
     clock: performance,
-    after: (milliseconds, run) => void setTimeout(run, Math.min(milliseconds, 2 ** 31 - 1)).unref(),
+    after: (milliseconds, run) => void setTimeout(run, Math.min(milliseconds, timerMsMax)).unref(),
     prng: new SeededPrng(Math.floor(Math.random() * 2 ** 32)),
     registry,
     startRebuild: createRebuildStarter((init, job) => {

@@ -17,8 +17,9 @@ import {
   type SnapshotStream,
 } from "../backup/index.js";
 import type { BackupRequest, FromBackup, ToBackup } from "./backup-messages.js";
-import type { BackupTask } from "./job-pool.js";
+import type { BackupTask, Flagged } from "./job-pool.js";
 import { enterJobThread, Niceness } from "./job-thread.js";
+import { beginJob } from "./start-flag.js";
 
 enterJobThread(Niceness.Long);
 
@@ -79,7 +80,8 @@ class MemberProxy implements BackupSource {
 }
 
 /** Runs the backup job until the main thread sends "stop". Called by the pool. */
-export async function work({ init, port }: BackupTask): Promise<void> {
+export async function work({ init, port, startFlag }: Flagged<BackupTask>): Promise<void> {
+  beginJob(startFlag);
   const { location, environment, member: writer, cluster, intervalMs, retentionMs } = init;
   const member = new MemberProxy(port);
   const store = new IsolatedStore(location, { ...init.destination, environment, writer });

@@ -3,12 +3,13 @@
  * backups. The backup job and each rebuild have their own thread, and snapshots and file checks share a pool. The
  * pool is created for the first job, and its threads exit when they have been idle for a while. Passwords are hashed
  * on libuv's threads, so that a login never waits for a JavaScript thread to start.
+ * For the same reason, a small database is defragmented on the apply thread.
  *
  * Thread: the main thread owns the pool, and the apply thread requests rebuilds from it. A long-running job
  * communicates with its requester through a dedicated message port.
  *
  * Invariants:
- * - A failed job affects nothing else, unless it had the database open. In that case the member exits.
+ * - A job that fails or cannot start affects nothing else. Only if it dies with the database open does the member exit.
  * - A snapshot is the store at one commit, pinned for a bounded time. Flow control bounds its memory, and nothing else
  *   waits for it.
  * - The database in use stays intact until a single rename replaces it.

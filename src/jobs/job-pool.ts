@@ -1,20 +1,19 @@
 /** The pool of job threads, built on piscina. Thread: main. */
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { Worker, type MessagePort } from "node:worker_threads";
+import type { MessagePort } from "node:worker_threads";
 import type { Piscina } from "piscina";
-import { heapLimits, threadFile, type Logger } from "../platform/base/index.js";
+import { heapLimits, leaveRemovedDirectory, startThread, threadFile, type Logger } from "../platform/base/index.js";
 import { hashPassword, verifyPassword } from "../platform/native/index.js";
 import type { StartRebuild } from "../storage/backend/index.js";
 import { SnapshotFileError, type SnapshotPosition } from "../storage/snap/index.js";
 import { createRebuildStarter } from "./rebuild-client.js";
 import type { BackupInit } from "./backup-messages.js";
 import type { RebuildInit } from "./rebuild-messages.js";
+import { abandonJob, createStartFlag, type StartFlag } from "./start-flag.js";
 
 /** Maximum number of pool threads: one shared by all snapshots, and two for file checks. */
 const threadsMax = 3;
-/** Maximum number of queued jobs. Callers never submit this many at once. */
-const waitingMax = 16;
 const defaultIdleMs = 10_000;
 
 /** A task for `job.worker.ts`. */
@@ -23,7 +22,7 @@ export type Job =
   | { readonly kind: "snapshots"; readonly dbPath: string; readonly port: MessagePort }
   | { readonly kind: "check"; readonly file: string; readonly position: SnapshotPosition; readonly freeBytes: number };
 
-/** The `workerData` of `rebuild.worker.ts`. */
+/** The task of `rebuild.worker.ts`. */
 export interface RebuildTask {
   readonly init: RebuildInit;
   readonly port: MessagePort;
@@ -36,6 +35,9 @@ export interface BackupTask {
   readonly port: MessagePort;
 }
 
+/** A task as its thread receives it. */
+export type Flagged<Task> = Task & { readonly startFlag: StartFlag };
+
 interface JobPoolOptions {
   readonly logger: Logger;
   /** Called when a job that had the database open has died. It must exit the process. */
@@ -44,39 +46,38 @@ interface JobPoolOptions {
   readonly idleMs?: number;
 }
 
-function fileOf(worker: string): string {
-  return fileURLToPath(threadFile(worker));
-}
-
 export class JobPool {
   readonly #options: JobPoolOptions;
   readonly #running = new Set<Promise<unknown>>();
-  /** Null until the first job. */
-  #pool: Promise<Piscina> | null = null;
+  readonly #pool: ThreadPool;
   /** The backup has its own thread, so that storage jobs and shutdown never wait for it. */
-  #backupPool: Promise<Piscina> | null = null;
+  readonly #backupPool: ThreadPool;
   #isClosed = false;
 
   constructor(options: JobPoolOptions) {
     this.#options = options;
+    this.#pool = new ThreadPool("jobs/job.worker.js", threadsMax, options);
+    this.#backupPool = new ThreadPool("jobs/backup.worker.js", 1, options);
   }
 
   /** Starts a job that produces the snapshots requested through `port`, until it receives "stop". */
   snapshots(dbPath: string, port: MessagePort): void {
-    void this.#fatalOnFailure("snapshots", this.#run({ kind: "snapshots", dbPath, port }, port));
+    void this.#runOnDatabase("snapshots", port, (startFlag) =>
+      this.#pool.run({ kind: "snapshots", dbPath, port, startFlag }),
+    );
   }
 
   /**
-   * Rebuilds the database as directed through `port`, on a plain worker thread. Loading the pool would add half to
-   * the CPU time of a small defragmentation, which must finish within etcdctl's 5 s timeout even on a busy host.
+   * Rebuilds the database as directed through `port`, on a plain worker thread, which starts with a third less CPU time
+   * than one of the pool.
    */
   rebuild(init: RebuildInit, port: MessagePort): void {
-    const workerData: RebuildTask = { init, port };
-    const run = async (): Promise<unknown> => {
-      const options = { workerData, transferList: [port], resourceLimits: heapLimits() };
-      return once(new Worker(threadFile("jobs/rebuild.worker.js"), options), "exit");
-    };
-    void this.#fatalOnFailure("rebuild", this.#track(run()));
+    void this.#runOnDatabase("rebuild", port, (startFlag) => {
+      const worker = startThread("jobs/rebuild.worker.js");
+      // As `workerData`, the port would stay open if the thread cannot be created.
+      worker.postMessage({ init, port, startFlag } satisfies Flagged<RebuildTask>, [port]);
+      return once(worker, "exit");
+    });
   }
 
   /** Starts rebuilds for a backend that runs on this same thread. */
@@ -85,7 +86,8 @@ export class JobPool {
   /** Runs `checkSnapshotFile`. Rejects with SnapshotFileError if the file cannot be installed. */
   async checkSnapshot(file: string, position: SnapshotPosition, freeBytes = Infinity): Promise<number> {
     try {
-      return Number(await this.#run({ kind: "check", file, position, freeBytes }));
+      const checking = this.#pool.run({ kind: "check", file, position, freeBytes, startFlag: createStartFlag() });
+      return Number(await this.#track(checking));
     } catch (error) {
       throw new SnapshotFileError((error as Error).message);
     }
@@ -95,10 +97,8 @@ export class JobPool {
    * Runs the backup job, which fetches its data through `port`, until it receives "stop". Rejects if the thread dies.
    */
   async backup(init: BackupInit, port: MessagePort): Promise<void> {
-    const pool = await (this.#backupPool ??= this.#start(1));
-    const task: BackupTask = { kind: "backup", init, port };
     try {
-      await pool.run(task, { filename: fileOf("jobs/backup.worker.js"), name: "work", transferList: [port] });
+      await this.#backupPool.run({ kind: "backup", init, port, startFlag: createStartFlag() });
     } catch (error) {
       // Closing terminates a job that is still waiting for its destination.
       if (!this.#isClosed) throw error;
@@ -118,26 +118,22 @@ export class JobPool {
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.allSettled(this.#running);
-    await (await this.#pool)?.destroy();
-    await (await this.#backupPool)?.destroy();
+    await this.#pool.destroy();
+    await this.#backupPool.destroy();
   }
 
-  async #fatalOnFailure(kind: string, running: Promise<unknown>): Promise<void> {
+  /** Runs a job that opens the database. If the job cannot start, its requester sees the port close. */
+  async #runOnDatabase(kind: string, port: MessagePort, run: (flag: StartFlag) => Promise<unknown>): Promise<void> {
+    const { fatal, logger } = this.#options;
+    const startFlag = createStartFlag();
     try {
-      await running;
+      await this.#track(run(startFlag));
     } catch (error) {
       const { message, stack } = error as Error;
-      this.#options.fatal(`a database job failed: ${kind}`, { error: message, stack });
+      if (!abandonJob(startFlag)) return fatal(`a database job failed: ${kind}`, { error: message, stack });
+      logger.warn("failed to start a job", { job: kind, error: message });
+      port.close();
     }
-  }
-
-  #run(job: Job, ...transferList: MessagePort[]): Promise<unknown> {
-    const options = { filename: fileOf("jobs/job.worker.js"), name: "work" };
-    const run = async (): Promise<unknown> => {
-      const pool = await (this.#pool ??= this.#start(threadsMax));
-      return pool.run(job, { ...options, transferList });
-    };
-    return this.#track(run());
   }
 
   /** Makes `close` wait for the job. */
@@ -146,24 +142,65 @@ export class JobPool {
     this.#running.add(running);
     return running;
   }
+}
 
-  async #start(maxThreads: number): Promise<Piscina> {
+/** The threads of one entry point. The callers limit the number of tasks that can wait for one. */
+class ThreadPool {
+  readonly #filename: string;
+  readonly #threadsMax: number;
+  readonly #options: JobPoolOptions;
+  readonly #tasks = new Map<StartFlag, AbortController>();
+  /** Null until the first task. */
+  #piscina: Piscina | null = null;
+  #isDestroyed = false;
+
+  constructor(path: string, threadsMax: number, options: JobPoolOptions) {
+    this.#filename = fileURLToPath(threadFile(path));
+    this.#threadsMax = threadsMax;
+    this.#options = options;
+  }
+
+  async run(task: Flagged<Job | BackupTask>): Promise<unknown> {
     // Loaded lazily, because most members never need it.
     const { Piscina } = await import("piscina");
-    const pool = new Piscina({
+    if (this.#isDestroyed) throw new Error("the member is stopping");
+    this.#piscina ??= new Piscina(this.#settings()).on("error", (error: Error) => this.#onThreadFailed(error));
+    const aborter = new AbortController();
+    this.#tasks.set(task.startFlag, aborter);
+    try {
+      leaveRemovedDirectory();
+      const transferList = "port" in task ? [task.port] : [];
+      return await this.#piscina.run(task, { transferList, signal: aborter.signal });
+    } catch (error) {
+      throw aborter.signal.reason ?? error;
+    } finally {
+      this.#tasks.delete(task.startFlag);
+    }
+  }
+
+  async destroy(): Promise<void> {
+    this.#isDestroyed = true;
+    await this.#piscina?.destroy();
+  }
+
+  /** Called when a thread fails without a task. If it was starting, piscina would leave the queued tasks waiting. */
+  #onThreadFailed(error: Error): void {
+    this.#options.logger.warn("an idle job thread failed", { error: error.message });
+    for (const [startFlag, aborter] of this.#tasks) if (abandonJob(startFlag)) aborter.abort(error);
+  }
+
+  #settings(): ConstructorParameters<typeof Piscina>[0] {
+    return {
+      filename: this.#filename,
+      name: "work",
       minThreads: 0,
-      maxThreads,
-      maxQueue: waitingMax,
+      maxThreads: this.#threadsMax,
       idleTimeout: this.#options.idleMs ?? defaultIdleMs,
       // Jobs rely on messages and timers, so an idle thread must wait in its event loop instead of blocking in
       // Atomics.wait.
       atomics: "disabled",
       recordTiming: false,
       resourceLimits: heapLimits(),
-    });
-    pool.on("error", (error: Error) =>
-      this.#options.logger.warn("an idle job thread failed", { error: error.message }),
-    );
-    return pool;
+    };
   }
 }

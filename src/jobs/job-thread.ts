@@ -15,9 +15,13 @@ export const Niceness = { Normal: 0, Long: 6 } as const;
 export function enterJobThread(niceness: number): void {
   nameThread("job");
   scheduleThisThreadAsBatch();
-  // On Linux, PID 0 refers to the calling thread.
-  if (platform === "linux" && niceness > 0)
+  if (platform !== "linux" || niceness === 0) return;
+  try {
+    // On Linux, PID 0 refers to the calling thread.
     setPriority(0, Math.min(getPriority(0) + niceness, constants.priority.PRIORITY_LOW));
+  } catch {
+    // The host forbids it, so the job runs at normal priority.
+  }
 }
 
 /** Passes the port's messages to the job until one of them ends it. */

@@ -5,14 +5,16 @@
 import { bulkReplyBatch } from "../platform/native/index.js";
 import { PinnedReader } from "../storage/backend/index.js";
 import { checkSnapshotFile } from "../storage/snap/index.js";
-import type { Job } from "./job-pool.js";
+import type { Flagged, Job } from "./job-pool.js";
 import { enterJobThread, Niceness, serve } from "./job-thread.js";
 import { SnapshotsJob } from "./snapshots-job.js";
+import { beginJob } from "./start-flag.js";
 
 enterJobThread(Niceness.Normal);
 
 /** Runs a job. Called by the pool. */
-export async function work(job: Job): Promise<number | void> {
+export async function work(job: Flagged<Job>): Promise<number | void> {
+  beginJob(job.startFlag);
   switch (job.kind) {
     case "check":
       return checkSnapshotFile(job.file, job.position, job.freeBytes);

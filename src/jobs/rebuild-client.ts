@@ -1,28 +1,46 @@
 /** The requesting side of a database rebuild. Thread: the backend's, which in a member is the apply thread. */
+import { statSync } from "node:fs";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { RebuildError, type CopyPace, type Rebuild, type StartRebuild } from "../storage/backend/index.js";
+import { serveRebuild } from "./rebuild-job.js";
 import type { FromRebuild, RebuildInit, ToRebuild } from "./rebuild-messages.js";
+
+/**
+ * Size of the largest file that is defragmented on the backend's own thread. Starting a JavaScript thread takes over
+ * 100 ms of CPU time, which is more than such a copy does, and is several seconds on a busy host.
+ */
+const localFileBytesMax = 4 << 20;
 
 /** Returns a function that starts rebuilds. `startJob` passes the job's port to the pool. */
 export function createRebuildStarter(startJob: (init: RebuildInit, port: MessagePort) => void): StartRebuild {
-  return (init) => {
+  return (init, purpose) => {
+    const isLocal = purpose === "defragment" && statSync(init.dbPath).size <= localFileBytesMax;
     const { port1, port2 } = new MessageChannel();
-    startJob(init, port2);
+    if (isLocal) serveRebuild(init, port2);
+    else startJob(init, port2);
     return new RebuildClient(port1);
   };
 }
 
+const startError = (): Error => new RebuildError("cannot start a thread to rebuild the database", false);
+
 /**
- * Sends rebuild steps to the job. It need not handle the job's death: the job has the database open, so the whole
- * process exits.
+ * Sends rebuild steps to the job. If the job cannot start, its port closes before the first response. A later death of
+ * the job needs no handling: it has the database open, so the whole process exits.
  */
 class RebuildClient implements Rebuild {
   readonly #port: MessagePort;
   #pending: { resolve: () => void; reject: (error: Error) => void } | null = null;
+  #state: "starting" | "running" | "failedToStart" = "starting";
 
   constructor(port: MessagePort) {
     this.#port = port;
     port.on("message", (message: FromRebuild) => this.#onMessage(message));
+    port.once("close", () => {
+      if (this.#state !== "starting") return;
+      this.#state = "failedToStart";
+      this.#pending?.reject(startError());
+    });
   }
 
   copy(pace: CopyPace): Promise<void> {
@@ -46,10 +64,13 @@ class RebuildClient implements Rebuild {
   }
 
   end(): Promise<void> {
-    return this.#request({ type: "end" });
+    return this.#request({ type: "end" }).catch((error: unknown) => {
+      if (this.#state !== "failedToStart") throw error;
+    });
   }
 
   #request(message: ToRebuild): Promise<void> {
+    if (this.#state === "failedToStart") return Promise.reject(startError());
     return new Promise((resolve, reject) => {
       this.#pending = { resolve, reject };
       this.#post(message);
@@ -61,6 +82,7 @@ class RebuildClient implements Rebuild {
   }
 
   #onMessage(message: FromRebuild): void {
+    this.#state = "running";
     const pending = this.#pending;
     this.#pending = null;
     if (message.type === "done") pending?.resolve();

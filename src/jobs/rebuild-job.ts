@@ -5,7 +5,10 @@
  * into place by a single rename. This thread keeps the previous environment open until the end, so that the apply
  * thread does not pay for unmapping it and freeing its pages.
  */
+import { statSync } from "node:fs";
 import { dirname } from "node:path";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import type { MessagePort } from "node:worker_threads";
 import { BoltFile } from "../storage/bolt/index.js";
 import {
   EnvironmentCopy,
@@ -24,6 +27,7 @@ import {
   type NewEnvironment,
   type VolumeSpace,
 } from "../storage/backend/index.js";
+import { serve } from "./job-thread.js";
 import type { FromRebuild, RebuildInit, ToRebuild } from "./rebuild-messages.js";
 import { copyFile } from "../storage/snap/index.js";
 
@@ -46,10 +50,22 @@ interface RebuildDependencies {
   readonly at?: (point: RebuildPoint) => void;
 }
 
+/** Runs a rebuild on this thread, as directed through `port`. */
+export function serveRebuild(init: RebuildInit, port: MessagePort): void {
+  const job = new RebuildJob(init, {
+    post: (message) => port.postMessage(message),
+    sleep: (milliseconds) => (milliseconds > 0 ? sleep(milliseconds) : nextTurn()),
+  });
+  // A rejection is unhandled, and reaches the main thread as the worker's error.
+  void serve(port, job);
+}
+
 export class RebuildJob {
   readonly #init: RebuildInit;
   readonly #dependencies: RebuildDependencies;
   #previous: PinnedReader | null = null;
+  /** Size of the previous file when it was replaced. */
+  #replacedBytes = 0;
   #writer: EnvironmentWriter | null = null;
   /** Whether a new environment may exist at the rebuild path, which must then be cleaned up. */
   #needsCleanup = false;
@@ -152,6 +168,7 @@ export class RebuildJob {
   #replace(): void {
     this.#openPrevious();
     this.#throwIfCanceled();
+    this.#replacedBytes = statSync(this.#init.dbPath).size;
     this.#replacing = true;
     replaceEnvironment(this.#init.dbPath);
     this.#replacing = false;
@@ -160,7 +177,7 @@ export class RebuildJob {
 
   async #end(): Promise<void> {
     this.#writer?.close();
-    this.#previous?.dropMappedPages();
+    this.#previous?.dropMappedPages(this.#replacedBytes);
     await this.#previous?.close();
     if (this.#needsCleanup) removeRebuild(this.#init.dbPath);
     this.#at("ended");

@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import type { Logger } from "../platform/base/index.js";
+import { EtcdError, GrpcCode } from "../proto/errors/index.js";
 import type { SnapshotFreshness } from "../proto/index.js";
 import type { SnapshotState } from "../storage/snap/index.js";
 import type { JobPool } from "./job-pool.js";
@@ -30,7 +31,7 @@ interface SnapshotClientOptions {
 interface SnapshotCall {
   /** Brings the database file up to date. `flush` commits everything that has been applied. Must settle in bounded time. */
   prepare(flush: () => Promise<void>): Promise<SnapshotFreshness>;
-  /** Ends the call with the error of `prepare`. */
+  /** Ends the call with the error of `prepare`, or that of a job that cannot start. */
   fail(callId: number, error: unknown): void;
 }
 
@@ -43,8 +44,8 @@ interface OpenFile {
 
 export class SnapshotClient {
   readonly #options: SnapshotClientOptions;
-  /** IDs of the client snapshots in flight. Client snapshots and files share one sequence of transfer IDs. */
-  readonly #transfers = new Set<number>();
+  /** The client snapshots in flight, by transfer ID. Client snapshots and files share one sequence of these IDs. */
+  readonly #transfers = new Map<number, SnapshotCall>();
   readonly #transferOfCall = new Map<number, number>();
   /** Files requested through `openFile`, by transfer ID. */
   readonly #files = new Map<number, OpenFile>();
@@ -98,7 +99,7 @@ export class SnapshotClient {
   start(callId: number, call: SnapshotCall): boolean {
     if (this.#transfers.size >= transfersMax || this.#stopping) return false;
     const transfer = this.#nextTransfer++;
-    this.#transfers.add(transfer);
+    this.#transfers.set(transfer, call);
     this.#transferOfCall.set(callId, transfer);
     let isStalled = false;
     const flush = (): Promise<void> => {
@@ -158,8 +159,19 @@ export class SnapshotClient {
     port1.on("message", (message: FromSnapshots) => this.#onMessage(message));
     // The port closes only after all earlier messages have been delivered.
     this.#portClosed = once(port1, "close");
+    port1.once("close", () => {
+      if (this.#port === port1 && !this.#stopping) this.#onStartFailed();
+    });
     this.#options.jobs.snapshots(this.#options.dbPath, port2);
     return port1;
+  }
+
+  /** Fails the transfers that were waiting for the job. The next one starts a new job. */
+  #onStartFailed(): void {
+    const error = new EtcdError(GrpcCode.Unavailable, "etcdserver: cannot start a thread to send the snapshot");
+    for (const [callId, transfer] of this.#transferOfCall)
+      if (this.#activeInJob.has(transfer)) this.#transfers.get(transfer)!.fail(callId, error);
+    for (const transfer of this.#activeInJob) this.#onMessage({ type: "ended", transfer, error: error.message });
   }
 
   #post(message: ToSnapshots): void {

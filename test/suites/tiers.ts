@@ -51,6 +51,7 @@ export const extendedFiles: readonly string[] = [
     "lease-checkpoint",
     "lock-election",
     "metrics",
+    "numeric-flags",
     "options",
     "own-etcdctl",
     "own-etcdutl",

@@ -32,10 +32,11 @@ impl DeferredFreeFile {
 /// Drops the resident pages from this process's mappings of a deleted file, so that unmapping it later is fast. Does
 /// nothing if /proc does not list the mappings; they are then unmapped in one step.
 #[napi]
-pub fn drop_mapped_pages(path: String, inode: BigInt) {
+pub fn drop_mapped_pages(path: String, inode: BigInt, file_bytes: f64) {
+    let (inode, file_bytes) = (inode.get_u64().1, file_bytes as usize);
     // SAFETY: the caller has the file open through LMDB, whose mapping stays until the last thread closes it. All other
     // mappings of the file belong to `etcd_core::lmdb::mmap`, which unmaps them through `large_files`.
-    let _ = unsafe { large_files::drop_mapped_pages(path.as_ref(), inode.get_u64().1) };
+    let _ = unsafe { large_files::drop_mapped_pages(path.as_ref(), inode, file_bytes) };
 }
 
 /// See `large_files::write_through`.

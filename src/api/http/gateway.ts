@@ -3,6 +3,7 @@
  * It is driven by the protobuf descriptors, so a route works as soon as the main thread serves
  * its RPC.
  */
+import { timerMsMax } from "../../platform/base/index.js";
 import {
   ErrContextCanceled,
   ErrContextDeadlineExceeded,
@@ -30,7 +31,6 @@ import { JsonStream } from "./json-stream.js";
 export const jsonGrowthMax = 4;
 /** Maximum number of request bytes kept for the slow-request log. Same as in the edge. */
 const loggedRequestBytesMax = 16 << 10;
-const timerMsMax = 2 ** 31 - 1;
 const metadataPrefix = "grpc-metadata-";
 
 interface Route {

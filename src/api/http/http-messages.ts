@@ -87,6 +87,8 @@ export type ToHttpWorker =
   | { readonly kind: "close" };
 
 export type FromHttpWorker =
+  /** The worker has loaded its modules. Until then, another can take its place. */
+  | { readonly kind: "loaded" }
   | { readonly kind: "listening" }
   /** A call that was handed over has completed or been canceled. */
   | { readonly kind: "callEnded"; readonly id: number }

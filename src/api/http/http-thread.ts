@@ -1,14 +1,15 @@
 /**
  * The main thread's handle on the HTTP worker. It starts the worker, sends it state updates, responds to its requests
- * and writes its log lines. If the worker dies, `onFailure` is called once, and the member must exit.
+ * and writes its log lines. A worker that cannot be started is started again. If that keeps failing, or if the worker
+ * dies, the member must exit.
  *
  * Node aborts if the process exits while a worker has open uWebSockets.js sockets. Call `close` before `process.exit`,
  * or exit in a way that runs no cleanup.
  * Thread: main.
  */
 import type { Duplex } from "node:stream";
-import { MessageChannel, Worker } from "node:worker_threads";
-import { copyOf, heapLimits, threadFile, type Logger, type ProfileRequest } from "../../platform/base/index.js";
+import { MessageChannel, type Transferable, type Worker } from "node:worker_threads";
+import { copyOf, startThread, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import { readEvents } from "../call-events.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ProbeResult } from "./health-checks.js";
@@ -40,11 +41,16 @@ interface HttpThreadOptions {
 
 /** JSON may be nested 10,000 levels deep, and the decoder is recursive. */
 const stackSizeMb = 16;
+const startRetryMs = 1000;
+/** Number of attempts to start the worker. It also limits the time for which messages are queued. */
+const startAttemptsMax = 60;
 
 export class HttpThread {
   readonly #options: HttpThreadOptions;
-  readonly #worker: Worker;
-  readonly #closed: Promise<void>;
+  /** Null until the worker has loaded its modules. */
+  #worker: Worker | null = null;
+  readonly #queued: [ToHttpWorker, Transferable[]][] = [];
+  #closed: Promise<unknown> = Promise.resolve();
   /** Resolves once the worker is listening, and rejects if it fails to. */
   readonly listening: Promise<void>;
   #onListening: () => void = () => {};
@@ -61,14 +67,37 @@ export class HttpThread {
         resolve();
       };
     });
-    this.#worker = new Worker(threadFile("api/http/http.worker.js"), {
-      workerData: options.data,
-      resourceLimits: { ...heapLimits(), stackSizeMb },
-    });
-    this.#closed = new Promise((resolve) => this.#worker.once("exit", () => resolve()));
-    this.#worker.on("message", (message: FromHttpWorker) => this.#receive(message));
-    this.#worker.on("error", (error: Error) => this.#fail(error));
-    this.#worker.on("exit", (code) => this.#fail(new Error(`the HTTP thread exited with code ${code}`)));
+    this.#start(1);
+  }
+
+  #start(attempt: number): void {
+    if (this.#isClosing) return;
+    const retry = (error: Error): void => {
+      if (attempt === startAttemptsMax) return this.#fail(error);
+      this.#options.logger.warn("failed to start the HTTP thread; retrying", { error: error.message });
+      setTimeout(() => this.#start(attempt + 1), startRetryMs).unref();
+    };
+    try {
+      const options = { workerData: this.#options.data, resourceLimits: { stackSizeMb } };
+      const worker = startThread("api/http/http.worker.js", options);
+      this.#closed = new Promise((resolve) => worker.once("exit", resolve));
+      worker.on("message", (message: FromHttpWorker) => this.#receive(message, worker));
+      let failure: Error | undefined;
+      worker.on("error", (error: Error) => (failure = error));
+      // Unlike "error", this event follows all messages of the worker.
+      worker.on("exit", (code) => {
+        failure ??= new Error(`the HTTP thread exited with code ${code}`);
+        if (this.#worker === null) retry(failure);
+        else this.#fail(failure);
+      });
+    } catch (error) {
+      retry(error as Error);
+    }
+  }
+
+  #onLoaded(worker: Worker): void {
+    this.#worker = worker;
+    for (const [message, transfer] of this.#queued.splice(0)) worker.postMessage(message, transfer);
   }
 
   /** Sends the member's current state to the worker, which then serves health probes and, if `acceptsCalls`, everything else. */
@@ -88,13 +117,13 @@ export class HttpThread {
 
   /** Hands over a call or one of its later events. Ownership of `transfer` passes to the worker. */
   handOver(message: ConcurrencyMessage, transfer?: ArrayBuffer): void {
-    this.#worker.postMessage(message, transfer === undefined ? [] : [transfer]);
+    this.#post(message, transfer === undefined ? [] : [transfer]);
   }
 
   /** Has the worker serve the calls that a peer forwards on `connection`. */
   serveForwarded(connection: Duplex): void {
     const { port1: port, port2 } = new MessageChannel();
-    this.#worker.postMessage({ kind: "forwardedCalls", port: port2 } satisfies ToHttpWorker, [port2]);
+    this.#post({ kind: "forwardedCalls", port: port2 }, [port2]);
     // Posting a view would copy its whole buffer.
     readEvents(connection, ({ message, token, user, ...event }) =>
       port.postMessage({ ...event, message: copyOf(message), token: copyOf(token), user: copyOf(user) }),
@@ -111,8 +140,11 @@ export class HttpThread {
     await this.#closed;
   }
 
-  #receive(message: FromHttpWorker): void {
+  #receive(message: FromHttpWorker, worker: Worker): void {
     switch (message.kind) {
+      case "loaded":
+        this.#onLoaded(worker);
+        break;
       case "listening":
         this.#onListening();
         break;
@@ -155,8 +187,9 @@ export class HttpThread {
     this.#post({ kind: "texts", id, texts: await texts });
   }
 
-  #post(message: ToHttpWorker): void {
-    this.#worker.postMessage(message);
+  #post(message: ToHttpWorker, transfer: Transferable[] = []): void {
+    if (this.#worker === null) this.#queued.push([message, transfer]);
+    else this.#worker.postMessage(message, transfer);
   }
 
   #fail(error: Error): void {

@@ -11,6 +11,7 @@ assert(parentPort !== null, "http.worker runs as a worker only");
 nameThread("http");
 addProcessMetrics(registry);
 const port = parentPort;
+port.postMessage({ kind: "loaded" } satisfies FromHttpWorker);
 const data = workerData as HttpWorkerData;
 const mailbox = Mailbox.attach(data.mailboxHandle);
 const service = new HttpService(data, {

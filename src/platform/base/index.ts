@@ -51,6 +51,16 @@ export { openErrorText, systemErrorText, systemReason, withGoSystemErrors } from
 export { isTypoOf, suggestionText } from "./typo.js";
 export { lineTable, sourceLocation, sourceStack, type SourceLocation } from "./source-lines.js";
 export { cpuIntervalMs, profileThread, sampleHeap, type ProfileRequest, type ThreadProfile } from "./thread-profile.js";
-export { prestartThread, heapLimits, nameThread, acquireThread, threadFile, threadTask } from "./threads.js";
+export {
+  prestartThread,
+  heapLimits,
+  leaveRemovedDirectory,
+  nameThread,
+  acquireThread,
+  startThread,
+  threadFile,
+  threadTask,
+} from "./threads.js";
+export { timerMsMax } from "./timers.js";
 export { writeChunks } from "./write-chunks.js";
 export { heaviestOf, HeavyHitters } from "./heavy-hitters.js";

@@ -1,6 +1,13 @@
 /** Worker thread helpers: entry point paths, early startup, and thread names for `top -H` and profilers. */
-import { writeFileSync } from "node:fs";
-import { MessageChannel, type MessagePort, type ResourceLimits, Worker, workerData } from "node:worker_threads";
+import { realpathSync, writeFileSync } from "node:fs";
+import {
+  MessageChannel,
+  type MessagePort,
+  type ResourceLimits,
+  Worker,
+  workerData,
+  type WorkerOptions,
+} from "node:worker_threads";
 import { memoryBudget } from "./memory-budget.js";
 
 /**
@@ -22,6 +29,25 @@ export function heapLimits(): ResourceLimits {
   return { maxYoungGenerationSizeMb: 6, ...oldGeneration };
 }
 
+/**
+ * Leaves the working directory if it has been removed, because Node.js cannot start a thread without one. Relative paths
+ * must continue to lead nowhere, so the new one is a directory in which no file can be created. Thread: main.
+ */
+export function leaveRemovedDirectory(): void {
+  try {
+    // `process.cwd` would return a cached result.
+    realpathSync.native(".");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") process.chdir("/proc/thread-self");
+  }
+}
+
+/** Starts a worker thread at an entry point of `threadFile`. Throws if the system cannot create a thread. */
+export function startThread(path: string, options: WorkerOptions = {}): Worker {
+  leaveRemovedDirectory();
+  return new Worker(threadFile(path), { ...options, resourceLimits: { ...heapLimits(), ...options.resourceLimits } });
+}
+
 /** A worker thread that loads its modules and then waits for its task. */
 interface WaitingThread {
   readonly worker: Worker;
@@ -31,8 +57,8 @@ interface WaitingThread {
 
 function newThread(path: string, name: string): WaitingThread {
   const { port1, port2 } = new MessageChannel();
-  const options = { name, workerData: port2, transferList: [port2], resourceLimits: heapLimits() };
-  return { worker: new Worker(threadFile(path), options), start: (task) => port1.postMessage(task) };
+  const worker = startThread(path, { name, workerData: port2, transferList: [port2] });
+  return { worker, start: (task) => port1.postMessage(task) };
 }
 
 /**

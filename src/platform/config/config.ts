@@ -3,7 +3,8 @@
  * other options are filled in before validation.
  */
 import { isIP } from "node:net";
-import { durationText } from "../base/index.js";
+import { normalize as normalizePath, resolve } from "node:path";
+import { durationText, timerMsMax } from "../base/index.js";
 import { autoCompactionRule } from "./auto-compaction.js";
 import { cipherSuitesError } from "./cipher-suites.js";
 import { hasFeature, normalizeGates } from "./feature-gates.js";
@@ -54,6 +55,7 @@ export function makeConfig(given: OptionValues): Config {
   if (config.dataDir === "") config.dataDir = `${config.name}.etcd`;
   config.featureGates = normalizeGates(config.featureGates);
   normalize(config);
+  resolveOuterPaths(config);
   if (!given.has("initial-cluster")) config.initialCluster = defaultInitialCluster(config);
   validateConfig(config, given);
   return Object.freeze(config);
@@ -68,9 +70,23 @@ function normalize(config: { -readonly [K in keyof Config]: Config[K] }): void {
     config.warningUnaryRequestDuration = options["warning-unary-request-duration"].default;
   if (config.bcryptCost < bcryptCostMin || config.bcryptCost > bcryptCostMax)
     config.bcryptCost = options["bcrypt-cost"].default;
+  // These go to timers as they are. The other durations are compared with a clock.
+  for (const name of ["raftReadTimeout", "backendBatchInterval", "compactionSleepInterval"] as const)
+    config[name] = Math.min(config[name], timerMsMax);
   config.raftReadTimeout = Math.max(config.raftReadTimeout, options["raft-read-timeout"].default);
   const { watchProgressNotifyInterval: progressMs } = config;
   if (progressMs !== 0) config.watchProgressNotifyInterval = progressMs < 0 ? 0 : Math.max(progressMs, progressMsMin);
+}
+
+/**
+ * Makes the paths that lead out of the working directory absolute. Their files outlive that directory, which the member
+ * leaves once it has been removed.
+ */
+function resolveOuterPaths(config: Record<string, unknown> & { logOutputs: readonly string[] }): void {
+  const resolved = (path: string): string => (normalizePath(`${path}/`).startsWith("../") ? resolve(path) : path);
+  for (const [name, value] of Object.entries(config))
+    if (typeof value === "string" && /(Dir|File|^auditLog|^backupTo)$/.test(name)) config[name] = resolved(value);
+  config.logOutputs = config.logOutputs.map(resolved);
 }
 
 /** Returns the default --initial-cluster. As in etcd, a member with the default name uses the default peer URL. */

@@ -270,7 +270,7 @@ export const options = {
     section: "member",
     go: "uint32",
     default: 4294967295,
-    help: "Maximum number of concurrent HTTP/2 streams per client connection.",
+    help: "Maximum number of concurrent HTTP/2 streams per client connection. 0 means no limit.",
   }),
   "prefix-rates": extensionList({
     section: "member",

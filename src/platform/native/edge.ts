@@ -87,7 +87,7 @@ export interface EdgeOptions {
   readonly methods: readonly EdgeMethod[];
   /** Maximum size of a received message in bytes. A larger one is rejected with gRPC's standard error. */
   readonly receiveBytesMax: number;
-  /** Maximum number of concurrent streams per connection. With 2^32 - 1, no limit is advertised. */
+  /** Maximum number of concurrent streams per connection. With 0 or 2^32 - 1, no limit is advertised. */
   readonly maxConcurrentStreams: number;
   /** A unary call that takes at least this long is reported by a Slow record. Default: none is reported. */
   readonly slowAfterMs?: number;
@@ -339,7 +339,7 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
     probePaths: [...(options.probes?.httpPaths ?? [])],
     methods: options.methods.map(({ path, kind, blocking }) => ({ path, kind, blocking: blocking ?? false })),
     receiveBytesMax: options.receiveBytesMax,
-    maxConcurrentStreams: options.maxConcurrentStreams,
+    maxConcurrentStreams: options.maxConcurrentStreams || 2 ** 32 - 1,
     slowAfter: options.slowAfterMs ?? Infinity,
     tracedPerMillion: options.tracedPerMillion ?? -1,
     samplesLoad: options.samplesLoad ?? false,

@@ -16,7 +16,7 @@ interface DeferredFreeFile {
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   DeferredFreeFile: { open(path: string): DeferredFreeFile };
-  dropMappedPages(path: string, inode: bigint): void;
+  dropMappedPages(path: string, inode: bigint, fileBytes: number): void;
   writeThrough(fd: number, bytes: number, evicts: boolean): Promise<void>;
   allocateAfterEnd(path: string, bytes: number): Promise<boolean>;
 };
@@ -37,7 +37,7 @@ export async function removeLargeFile(path: string): Promise<void> {
  * Releases the mapped pages of a file that was at `path` and has been replaced, so that LMDB can close it quickly. Does
  * nothing if it has not been replaced. The calling thread must have the file open, and blocks for up to a second.
  */
-export const dropMappedPages = (path: string, inode: bigint): void => native.dropMappedPages(path, inode);
+export const dropMappedPages: (path: string, inode: bigint, fileBytes: number) => void = native.dropMappedPages;
 
 /**
  * Resolves when the first `bytes` bytes of an open file have been written back from the page cache. This is not an

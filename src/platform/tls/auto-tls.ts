@@ -9,6 +9,9 @@ import type { Logger } from "../base/index.js";
 import { TlsError } from "./tls-error.js";
 import { makeCertificate } from "./x509.js";
 
+/** Longest validity. The dates of a certificate have four digits for the year. */
+const yearsMax = 7000;
+
 interface AutoTlsOptions {
   readonly dataDir: string;
   readonly side: "client" | "peer" | "proxy";
@@ -29,7 +32,7 @@ export function autoTls({ dataDir, side, hosts, years, logger }: AutoTlsOptions)
   const [certFile, keyFile] = [join(dir, "cert.pem"), join(dir, "key.pem")];
   if (existsSync(certFile) && existsSync(keyFile)) return { certFile, keyFile };
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-  const days = years * 365;
+  const days = Math.min(years, yearsMax) * 365;
   const certificate = makeCertificate({
     publicKey,
     issuerKey: privateKey,

@@ -6,7 +6,7 @@
  * writes. The small buckets are updated in place, so they are copied once at the end, after writes to the old
  * environment have stopped. No record may be removed during the copy, so compaction has to wait.
  *
- * Thread: any except the apply thread. Memory use: one write transaction.
+ * Thread: the rebuild job's. Memory use: one write transaction.
  */
 import { Bucket, smallBuckets, type SmallBucket } from "./bucket.js";
 import type { EnvironmentWriter } from "./environment-writer.js";

@@ -21,6 +21,7 @@
  *
  * `onCommit` is called when `backend.flushedIndex` advances, so that it can be reported to the main thread.
  */
+export { checkAddressSpace, mapBytesFor } from "./address-space.js";
 export { Bucket, buckets, clusterVersionKey, metaKey, smallBuckets, tenantsKey, type SmallBucket } from "./bucket.js";
 export {
   emptyRecordView,

@@ -22,7 +22,7 @@ import {
   rmSync,
   statSync,
 } from "node:fs";
-import { dirname } from "node:path";
+import { dirname, resolve } from "node:path";
 import { keepOwner, linkOrCopy, syncPath } from "../../platform/base/index.js";
 import {
   startLmdbCheck,
@@ -57,9 +57,9 @@ const pageSizeMax = 65_536;
 function makeDirectory(path: string): void {
   const first = mkdirSync(path, { recursive: true, mode: 0o700 });
   if (first === undefined) return;
-  for (let dir = path; ; dir = dirname(dir)) {
+  for (let dir = resolve(path); ; dir = dirname(dir)) {
     syncPath(dirname(dir));
-    if (dir === first) return;
+    if (dir === resolve(first)) return;
   }
 }
 

@@ -11,11 +11,10 @@
  *   ones. Scans request readahead explicitly (`RecordSnapshot.readAhead`).
  */
 import { totalmem } from "node:os";
-import { resolve } from "node:path";
 import type { Database, RootDatabase, Transaction } from "lmdb";
 import { assert, memoryBudget } from "../../platform/base/index.js";
 import { entryChecksum, openRecordFile, type RecordFile } from "../../platform/native/index.js";
-import { checkAddressSpace } from "./address-space.js";
+import { checkAddressSpace, mapBytesFor } from "./address-space.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import type { BackendEntry, RecordVisitor, ScanLimits, ScanPosition } from "./backend.js";
 import {
@@ -36,11 +35,6 @@ import { openLmdb } from "./lmdb-package.js";
 import { RecordUnpacker } from "./record-unpacker.js";
 import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
 import type { FileUsage } from "./sizes.js";
-
-/** Minimum size of the map. This only reserves address space; unwritten pages use no memory or disk. */
-const mapBytesMin = 64 * 1024 ** 3;
-/** Size of the map as a multiple of the quota. The apply thread must never encounter MDB_MAP_FULL. */
-const mapPerQuota = 16;
 
 /**
  * Pages that are excluded from the reported database size. They are unused even in a nearly empty store, because LMDB
@@ -145,10 +139,6 @@ function writeKey(key: RevisionKey | Uint8Array, target: Uint8Array, start: numb
   return writeRevisionKey(keyView, target, start, key.main, key.sub, key.tombstone);
 }
 
-function mapBytesFor(quotaBytes: number): number {
-  return Math.max(mapBytesMin, mapPerQuota * quotaBytes);
-}
-
 /** Returns the options with which every thread opens the environment. The first to open it determines the map size. */
 export function environmentOptions(dbPath: string, quotaBytes: number): object {
   return {
@@ -220,18 +210,18 @@ export class LmdbStores {
   static make(options: Pick<LmdbBackendOptions, "dbPath" | "quotaBytes" | "defersVerification">): boolean {
     const { dbPath, quotaBytes, defersVerification = false } = options;
     checkAddressSpace(mapBytesFor(quotaBytes));
-    return prepareEnvironment(resolve(dbPath), (making) => createEnvironment(making, quotaBytes), defersVerification);
+    return prepareEnvironment(dbPath, (making) => createEnvironment(making, quotaBytes), defersVerification);
   }
 
   /** Atomically replaces the file at `dbPath`, if any, with an empty environment, and leaves it closed. */
   static reset({ dbPath, quotaBytes }: { dbPath: string; quotaBytes: number }): void {
     checkAddressSpace(mapBytesFor(quotaBytes));
-    resetEnvironment(resolve(dbPath), (making) => createEnvironment(making, quotaBytes));
+    resetEnvironment(dbPath, (making) => createEnvironment(making, quotaBytes));
   }
 
   /** Opens an environment without verifying it. It must be open on another thread, or have just been closed. */
   static reopen(options: { dbPath: string; quotaBytes: number }): LmdbStores {
-    return new LmdbStores(resolve(options.dbPath), options.quotaBytes);
+    return new LmdbStores(options.dbPath, options.quotaBytes);
   }
 
   /**
@@ -239,7 +229,7 @@ export class LmdbStores {
    * every attempt to open it normally.
    */
   static reopenUnsynced(options: { dbPath: string; quotaBytes: number }): LmdbStores {
-    return new LmdbStores(resolve(options.dbPath), options.quotaBytes, { overlappingSync: false, noSync: true });
+    return new LmdbStores(options.dbPath, options.quotaBytes, { overlappingSync: false, noSync: true });
   }
 
   private constructor(dbPath: string, quotaBytes: number, overrides: object = {}) {

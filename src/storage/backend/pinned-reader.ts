@@ -195,8 +195,8 @@ export class PinnedReader {
    * Empties the memory maps of a replaced file, so that closing it is fast. Only the code that replaced the file may
    * call this: another reader may have been opened during the replacement, and might not hold the map that is emptied.
    */
-  dropMappedPages(): void {
-    dropMappedPages(this.#dbPath, this.#inode);
+  dropMappedPages(fileBytes: number): void {
+    dropMappedPages(this.#dbPath, this.#inode, fileBytes);
   }
 
   /** True while the member has not verified the records since its start. */

@@ -1,5 +1,5 @@
 /**
- * The interface for rebuilding the database. Another thread builds a new environment next to the current one, either as
+ * The interface for rebuilding the database. A job builds a new environment next to the current one, either as
  * a copy without free pages or from a snapshot file, and then replaces the current one with it. A failure before the
  * replacement leaves the current environment untouched.
  */
@@ -25,14 +25,19 @@ export interface Rebuild {
   end(): Promise<void>;
 }
 
+export type RebuildPurpose = "defragment" | "install";
+
 /** Starts a rebuild of the environment at `dbPath`, of which `bytesInUse` bytes are in use. */
-export type StartRebuild = (options: {
-  readonly dbPath: string;
-  readonly quotaBytes: number;
-  readonly bytesInUse: number;
-  /** See `LmdbBackendOptions`. */
-  readonly compresses: boolean;
-}) => Rebuild;
+export type StartRebuild = (
+  options: {
+    readonly dbPath: string;
+    readonly quotaBytes: number;
+    readonly bytesInUse: number;
+    /** See `LmdbBackendOptions`. */
+    readonly compresses: boolean;
+  },
+  purpose: RebuildPurpose,
+) => Rebuild;
 
 /** A rebuild failed or was canceled. */
 export class RebuildError extends Error {

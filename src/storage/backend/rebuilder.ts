@@ -6,7 +6,7 @@ import { assert } from "../../platform/base/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import { rebuildPath } from "./lmdb-file.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
-import { RebuildError, type CopyPace, type Rebuild } from "./rebuild.js";
+import { RebuildError, type CopyPace, type Rebuild, type RebuildPurpose } from "./rebuild.js";
 
 export class Rebuilder {
   readonly #options: LmdbBackendOptions;
@@ -32,7 +32,7 @@ export class Rebuilder {
     pace: CopyPace,
     { flush, swap }: { readonly flush: () => Promise<void>; readonly swap: () => void },
   ): Promise<void> {
-    const rebuild = this.#start(bytesInUse);
+    const rebuild = this.#start("defragment", bytesInUse);
     return this.#run(async () => {
       try {
         await flush();
@@ -46,7 +46,7 @@ export class Rebuilder {
 
   /** Builds an environment from a snapshot file and returns its path. Call `replace` next. */
   build(file: string): Promise<string> {
-    const rebuild = this.#start(0);
+    const rebuild = this.#start("install", 0);
     return this.#run(async () => {
       try {
         await rebuild.build(file);
@@ -78,11 +78,11 @@ export class Rebuilder {
     await this.#end();
   }
 
-  #start(bytesInUse: number): Rebuild {
+  #start(purpose: RebuildPurpose, bytesInUse: number): Rebuild {
     const { dbPath, quotaBytes, compresses, startRebuild } = this.#options;
     assert(startRebuild !== undefined, "backend: cannot rebuild without the startRebuild option");
     assert(this.#rebuild === null, "backend: a rebuild is already in progress");
-    this.#rebuild = startRebuild({ dbPath, quotaBytes, bytesInUse, compresses });
+    this.#rebuild = startRebuild({ dbPath, quotaBytes, bytesInUse, compresses }, purpose);
     return this.#rebuild;
   }
 

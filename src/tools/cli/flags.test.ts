@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { boolFlag, FlagSet, stringFlag } from "./flags.js";
+import { boolFlag, durationFlag, FlagSet, stringFlag } from "./flags.js";
 
 const flags = {
   "write-out": stringFlag("", "simple", { short: "w" }),
@@ -68,4 +68,12 @@ test("only a lone flag that is not known to be boolean consumes the next argumen
     args.filter((arg) => newSet().consumesNextArg(arg)),
     args.slice(0, 4),
   );
+});
+
+test("a long duration fits in a timer", () => {
+  const durations = { timeout: durationFlag("", 0, "") };
+  const set = new FlagSet();
+  set.add(durations);
+  set.parse(["--timeout=1000h"]);
+  assert.equal(set.values(durations).timeout, 24 * 24 * 3_600_000);
 });

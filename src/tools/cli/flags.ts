@@ -1,5 +1,5 @@
 /** Flag parsing and usage text, compatible with Go's pflag package. */
-import { clampToSafeInteger, parseGoDuration, parseGoInteger } from "../../platform/base/index.js";
+import { clampToSafeInteger, parseGoDuration, parseGoInteger, timerMsMax } from "../../platform/base/index.js";
 import { quoted } from "./text.js";
 
 /** An invalid flag or argument. It is printed together with the command's usage. */
@@ -141,7 +141,7 @@ export function durationFlag(
 ): Flag<number> {
   const parse = (input: string): number => {
     const ms = parseGoDuration(input);
-    if (ms !== undefined) return ms;
+    if (ms !== undefined) return Math.min(ms, timerMsMax);
     const missing = /^[+-]?(\d+\.?\d*|\.\d+)$/.test(input);
     throw new FlagError(`time: ${missing ? "missing unit in" : "invalid"} duration ${quoted(input)}`);
   };

@@ -166,15 +166,17 @@ pub unsafe fn unmap(addresses: Range<usize>) {
 
 /// Drops the resident pages from all mappings of the unlinked file that was at `path`, so that unmapping it later is
 /// fast. The mappings stay valid: a page is faulted in again on access. Takes up to a second.
+/// `file_bytes` is the size of the file, which a mapping can far exceed.
 ///
 /// # Safety
 /// No mapping of the file may be unmapped concurrently, except by [`unmap`].
-pub unsafe fn drop_mapped_pages(path: &Path, inode: u64) -> io::Result<()> {
+pub unsafe fn drop_mapped_pages(path: &Path, inode: u64, file_bytes: usize) -> io::Result<()> {
     let dir = fs::canonicalize(path.parent().unwrap_or(path))?;
     let path = dir.join(path.file_name().unwrap_or_default());
     let _guard = lock(&UNMAPPING);
     for addresses in mappings_of_removed_file(&fs::read_to_string("/proc/self/maps")?, &path, inode)
     {
+        let addresses = addresses.start..addresses.start + addresses.len().min(file_bytes);
         // SAFETY: this is a shared file mapping. The lock and the caller's guarantee keep it mapped.
         unsafe { drop_pages(&addresses) };
     }
@@ -306,7 +308,8 @@ mod tests {
         assert_eq!((read_last(), is_mapped()), (7, true));
         fs::remove_file(&path).expect("remove");
         // SAFETY: the file's only mapping is the one above.
-        unsafe { drop_mapped_pages(&path, file.metadata().expect("open").ino()) }.expect("maps");
+        unsafe { drop_mapped_pages(&path, file.metadata().expect("open").ino(), length) }
+            .expect("maps");
         assert_eq!((is_mapped(), read_last()), (false, 7));
         // SAFETY: mapped above, and no longer in use.
         unsafe { unmap(start as usize..start as usize + length) };
