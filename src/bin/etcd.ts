@@ -50,6 +50,7 @@ import { listenToPeers, PeerListenError } from "../peer/index.js";
 import {
   addServerMetrics,
   BootstrapError,
+  checkHost,
   DataDirError,
   EtcdServer,
   readRootPassword,
@@ -330,9 +331,10 @@ async function main(): Promise<void> {
   const { level: levelAtStart } = logger;
   process.on("SIGUSR1", () => member.setLogLevel("debug"));
   process.on("SIGUSR2", () => member.setLogLevel(levelAtStart));
-  scheduleWorkersAsBatch();
-  if (config.enablePprof) await sampleHeap();
   try {
+    checkHost(config);
+    scheduleWorkersAsBatch();
+    if (config.enablePprof) await sampleHeap();
     await member.start(config);
     // libuv starts its threads on first use.
     scheduleWorkersAsBatch();

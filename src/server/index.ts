@@ -8,6 +8,7 @@
  * Invariants: a write is acknowledged only after its entry is committed and durable on this member; an unrecoverable
  * error makes the process exit; an acknowledged write is never lost.
  */
+export { checkHost } from "./bootstrap/host-check.js";
 export { BackupStateBuilder, type ReplayListener } from "./backup/apply-log.js";
 export {
   BootstrapError,

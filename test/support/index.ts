@@ -96,3 +96,4 @@ export { hostArchitecture, releaseArtifact, releaseCommand, runRelease } from ".
 export { Sandbox, sandboxSkip, type CommandResult } from "./sandbox.js";
 export { KubeApiserver, kubernetesVersion } from "./kube-apiserver.js";
 export { temporaryDir, temporaryDirOf, type TemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
+export { restrictingWrapper, type Restriction } from "./restrict.js";

@@ -11,6 +11,7 @@ mod dns;
 mod edge;
 mod exit;
 mod fd_socket;
+mod host;
 mod large_files;
 mod lmdb;
 mod loop_handle;

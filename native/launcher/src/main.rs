@@ -12,7 +12,10 @@
 #![no_main]
 #![cfg(target_os = "linux")]
 
+#[path = "../../core/src/sys/call_filter.rs"]
+mod call_filter;
 mod elf;
+mod host;
 mod payload;
 mod settings;
 mod stack;

@@ -124,7 +124,10 @@ fn memory_file(path: &str) -> io::Result<File> {
     let fd = unsafe { libc::memfd_create(name.as_ptr(), libc::MFD_CLOEXEC) };
     if fd < 0 {
         let error = io::Error::last_os_error();
-        return Err(io::Error::other(format!("memfd_create failed: {error}")));
+        return Err(io::Error::other(format!(
+            "memfd_create failed: {error}. If the host forbids it, allow it (SystemCallFilter=memfd_create in a systemd \
+             unit, or the container's seccomp profile)"
+        )));
     }
     // SAFETY: the descriptor is new, so nothing else owns it.
     above_stdio(unsafe { File::from_raw_fd(fd) })

@@ -1,5 +1,6 @@
 //! Node's flags and environment, according to scripts/node-settings.conf. scripts/etcd.sh is the shell equivalent.
 
+use crate::host;
 use std::ffi::OsString;
 use std::io;
 use std::mem::MaybeUninit;
@@ -39,7 +40,10 @@ impl Settings {
         if command != "etcd" {
             return Ok(());
         }
-        check_address_space()?;
+        let minimum_kib = values("server-address-space-kib").find_map(|text| text.parse().ok());
+        host::check_address_space(minimum_kib.unwrap_or(0))?;
+        host::check_executable_memory()?;
+        host::warn_of_fatal_calls();
         for (name, value) in variables("server-default") {
             if !self.variables.iter().any(|(each, _)| each == name) {
                 self.set(name, Some(value));
@@ -82,22 +86,4 @@ fn is_hangup_ignored() -> bool {
     unsafe { libc::sigaction(libc::SIGHUP, std::ptr::null(), action.as_mut_ptr()) };
     // SAFETY: all zeros is a valid value, and so is anything that the call wrote.
     unsafe { action.assume_init() }.sa_sigaction == libc::SIG_IGN
-}
-
-fn check_address_space() -> io::Result<()> {
-    let mut limit = libc::rlimit {
-        rlim_cur: libc::RLIM_INFINITY,
-        rlim_max: libc::RLIM_INFINITY,
-    };
-    // SAFETY: the call only writes to `limit`.
-    unsafe { libc::getrlimit(libc::RLIMIT_AS, &mut limit) };
-    let limit_kib = limit.rlim_cur / 1024;
-    let mut minimum = values("server-address-space-kib").filter_map(|text| text.parse().ok());
-    if minimum.all(|minimum_kib| limit_kib >= minimum_kib) {
-        return Ok(());
-    }
-    Err(io::Error::other(format!(
-        "cannot allocate memory: the address space is limited to {limit_kib} KiB, which is too little for Node.js. \
-         Lift the limit (ulimit -v unlimited; LimitAS=infinity in a systemd unit)"
-    )))
 }

@@ -101,8 +101,11 @@ export {
 } from "./record-reads.js";
 export { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
 export {
+  allowsThreads,
+  allowsUnixSockets,
   DirLock,
   exitNow,
+  forbiddenCalls,
   installCrashHandler,
   notifyServiceManager,
   pinSocketToFd,

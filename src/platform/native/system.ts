@@ -9,6 +9,9 @@ import { addon } from "./addon.js";
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   DirLock: { acquire(path: string): DirLock };
+  allowsThreads(count: number): boolean;
+  allowsUnixSockets(): boolean;
+  forbiddenCalls(): string[];
   exitNow(code: number): never;
   installCrashHandler(): void;
   pinSocketToFd(path: string, descriptor: number): void;
@@ -73,6 +76,15 @@ export function scheduleWorkersAsBatch(): void {
 
 /** Lets the threads of the request pipeline preempt the calling one, which keeps its share of the CPU. */
 export const scheduleThisThreadAsBatch = (): void => native.scheduleAsBatch(0);
+
+/** Returns whether the host lets `count` more threads run at once. */
+export const allowsThreads: (count: number) => boolean = native.allowsThreads;
+
+/** Returns whether the host lets this process create Unix sockets. */
+export const allowsUnixSockets: () => boolean = native.allowsUnixSockets;
+
+/** Returns the names of the system calls that a member needs, but that the host forbids. */
+export const forbiddenCalls: () => string[] = native.forbiddenCalls;
 
 /** Maximum time to wait if the service manager's queue is full. */
 const managerWaitMs = 5000;

@@ -3,6 +3,7 @@
  * read-only system with a noexec /tmp, on which neither Node.js nor the checkout is visible.
  */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -12,6 +13,7 @@ import {
   condaPackage,
   packageRoot,
   releaseArtifact,
+  restrictingWrapper,
   Sandbox,
   sandboxSkip,
   temporaryDir,
@@ -268,6 +270,16 @@ describe("the archive's programs", { skip: sandboxSkip() }, () => {
 
   test("run their own command under any other name, and with closed standard streams", async () => {
     assert.match(await shell("ln -s /usr/local/bin/etcdctl ctl; ./ctl version <&- 2>&-"), /^etcdctl version: 3\.7/);
+  });
+
+  test("name the setting that keeps Node.js from starting", () => {
+    for (const [restriction, advice] of [
+      ["execute", /MemoryDenyWriteExecute=no/],
+      ["kill memfd_create", /SystemCallFilter=memfd_create in/],
+    ] as const) {
+      const [wrapper, ...words] = [...restrictingWrapper(restriction, dir.path), join(unpacked, "etcd"), "--version"];
+      assert.match(spawnSync(wrapper, words, { cwd: dir.path, encoding: "utf8" }).stderr, advice);
+    }
   });
 
   test("explain a truncated file and a low address space limit", async () => {

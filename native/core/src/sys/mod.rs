@@ -7,6 +7,7 @@
 //! * [`dns`]: host name resolution that tolerates DNS outages.
 //! * [`exit`]: immediate process exit, without cleanup handlers.
 //! * [`fd_socket`]: Unix sockets that are reached through a file descriptor instead of a directory entry.
+//! * [`host`]: detects restrictions of the host, such as a system call filter (`call_filter`).
 //! * [`large_files`]: releases large files and mappings incrementally, to avoid stalling other threads.
 //! * [`memory`]: returns unused memory to the operating system.
 //! * [`memory_lock`]: locks the database file in memory.
@@ -14,12 +15,14 @@
 //! * [`v8_heaps`]: triggers garbage collection in all JavaScript threads.
 
 pub mod bounded_write;
+mod call_filter;
 pub mod crash_handler;
 pub mod datagram;
 pub mod dir_lock;
 pub mod dns;
 pub mod exit;
 pub mod fd_socket;
+pub mod host;
 pub mod large_files;
 pub mod memory;
 pub mod memory_lock;

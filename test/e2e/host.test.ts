@@ -1,0 +1,144 @@
+/** Tests members on hosts that forbid something, or whose environment changes while they run. */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { cpSync, existsSync, mkdirSync, renameSync, rmdirSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import {
+  base64,
+  callAt,
+  longTimeoutFlags,
+  Member,
+  optionsWithFixedIds,
+  ourCommand,
+  packageRoot,
+  readMetric,
+  restrictingWrapper,
+  temporaryDir,
+  until,
+  type MemberOptions,
+  type Restriction,
+} from "../support/index.js";
+
+/** Starts a member with the options that `prepare` returns for a new directory. */
+async function launch(
+  t: TestContext,
+  prepare: (dir: string) => Partial<MemberOptions>,
+): Promise<{ member: Member; dir: string }> {
+  const { path: dir, remove } = await temporaryDir();
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"), longTimeoutFlags);
+  const member = Member.launch({ ...options, ...prepare(dir) });
+  t.after(() => member.kill().then(remove));
+  return { member, dir };
+}
+
+const defragment = ({ port }: Member): Promise<unknown> => callAt(port, "Maintenance/Defragment", {});
+const snapshot = ({ port }: Member): Promise<unknown> => callAt(port, "Maintenance/Snapshot", {});
+const scrape = async ({ port }: Member): Promise<void> =>
+  assert.equal(await readMetric(port, "etcd_server_has_leader"), 1);
+
+/** Makes the database file so large that a defragmentation needs a thread. */
+async function fill({ port }: Member): Promise<void> {
+  for (const key of "abcde") await callAt(port, "KV/Put", { key: base64(key), value: base64(key.repeat(1 << 20)) });
+  await callAt(port, "KV/Compact", { revision: "2", physical: true });
+}
+
+const rename = (path: string): void => renameSync(path, `${path}.moved`);
+
+for (const [what, change, dataDir, steps] of [
+  ["removed", rmdirSync, "../data", [defragment, scrape]],
+  ["removed", rmdirSync, "../data", [snapshot]],
+  ["renamed", rename, "data", [scrape, defragment, snapshot]],
+] as const) {
+  test(`${steps.map(({ name }) => name).join(", ")} after the working directory is ${what}`, async (t) => {
+    const { member } = await launch(t, (dir) => ({ dataDir, cwd: mkdirSync(join(dir, "cwd"), { recursive: true })! }));
+    await member.ready();
+    await fill(member);
+    change(member.options.cwd!);
+    for (const step of steps) await step(member);
+    assert.equal((await callAt(member.port, "KV/Range", { key: base64("a") }))["count"], "1");
+    assert.equal(existsSync(member.options.cwd!), false);
+  });
+}
+
+test("threads that cannot start", async (t) => {
+  const { member, dir } = await launch(t, (dir) => {
+    for (const path of ["package.json", "dist/bin", "dist/bundle", "node_modules/piscina"])
+      cpSync(join(packageRoot, path), join(dir, "copy", path), {
+        recursive: true,
+        filter: (name) => !name.endsWith(".map"),
+      });
+    symlinkSync(join(packageRoot, "native"), join(dir, "copy", "native"));
+    symlinkSync(join(packageRoot, "node_modules"), join(dir, "node_modules"));
+    return { command: [join(dir, "copy/dist/bin/etcd")] };
+  });
+  await member.ready();
+  const without = async (file: string, run: () => Promise<unknown>): Promise<void> => {
+    const path = join(dir, "copy", file);
+    rename(path);
+    await run().finally(() => renameSync(`${path}.moved`, path));
+  };
+
+  await t.test("a small database is defragmented without one", () =>
+    without("dist/bundle/jobs", () => defragment(member)),
+  );
+
+  await t.test("fail only the defragmentation", async () => {
+    await fill(member);
+    await without("dist/bundle/jobs", () => assert.rejects(defragment(member), /cannot start a thread/));
+    await defragment(member);
+  });
+
+  await t.test("fail only the snapshot", async () => {
+    for (const file of ["node_modules/piscina/dist/worker.js", "dist/bundle/jobs/job.worker.code.js"])
+      await without(file, () => assert.rejects(snapshot(member), /cannot start a thread/));
+    await snapshot(member);
+  });
+
+  await t.test("delay an HTTP request", async () => {
+    const retried = without("dist/bundle/api", () => member.waitForLog("failed to start the HTTP thread"));
+    await Promise.all([retried, scrape(member)]);
+  });
+});
+
+async function assertExplained(t: TestContext, wrapper: (dir: string) => string[], advice: string): Promise<void> {
+  const { member } = await launch(t, (dir) => ({ command: [...wrapper(dir), ...ourCommand()] }));
+  await assert.rejects(member.ready());
+  assert.equal((await member.exited).code, 1);
+  assert.ok(member.log.at(-1)?.includes(advice), member.log.join("\n"));
+  assert.equal(existsSync(member.options.dataDir), false);
+}
+
+for (const [restriction, advice] of [
+  ["unix", "RestrictAddressFamilies=AF_UNIX"],
+  ["execute", "MemoryDenyWriteExecute=no"],
+  ["kill eventfd2", "SystemCallFilter=@system-service"],
+  ["kill sched_setattr", "SystemCallFilter=sched_setattr in"],
+  ["deny sync_file_range", "SystemCallFilter=sync_file_range in"],
+] satisfies [Restriction, string][]) {
+  test(`under the restriction "${restriction}", a member names the setting and writes nothing`, (t) =>
+    assertExplained(t, (dir) => restrictingWrapper(restriction, dir), advice));
+}
+
+test("without address space for a second database, a member names the setting and writes nothing", (t) =>
+  assertExplained(t, () => ["sh", "-c", `ulimit -v ${100 << 20}; exec "$@"`, "sh"], "LimitAS=infinity"));
+
+test("with too few threads, a member names the setting and writes nothing", async (t) => {
+  // The limit counts all threads of a user, and does not apply to root.
+  const user = [`--reuid=${1_000_000 + process.pid}`, "--inh-caps=+dac_override", "--ambient-caps=+dac_override"];
+  if (spawnSync("setpriv", [...user, ...ourCommand(), "--version"]).status !== 0)
+    return t.skip("needs root, and a checkout that other users can read");
+  await assertExplained(t, () => ["prlimit", "--nproc=12", "setpriv", ...user], "TasksMax");
+});
+
+test("a member that may not set priorities serves and backs up", async (t) => {
+  const { member } = await launch(t, (dir) => ({
+    command: [...restrictingWrapper("deny setpriority", dir), ...ourCommand()],
+    flags: [...longTimeoutFlags, `--backup-to=${dir}/backup`],
+  }));
+  await member.ready();
+  await until(async () => {
+    assert.doesNotMatch(member.log.join("\n"), /backup thread failed/);
+    return (await readMetric(member.port, "etcd_backup_snapshot_timestamp_seconds")) > 0;
+  }, "a backup exists");
+});
