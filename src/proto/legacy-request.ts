@@ -1,7 +1,7 @@
 /**
  * Reads the v2 store requests that etcd 3.5 and older wrote to the Raft log (etcd's legacyv2.go). The v2 store no
- * longer exists, but the Raft log of an upgraded cluster can still contain two kinds: member attribute updates and
- * cluster version updates.
+ * longer exists, but etcd 3.5 uses it for member attributes and the cluster version, and with --enable-v2 for the
+ * requests of v2 clients.
  */
 import { FieldCursor } from "./field-cursor.js";
 
@@ -36,6 +36,5 @@ export function readLegacyRequest(bytes: Uint8Array, start: number, end: number)
  * information is now recorded by other means.
  */
 export function isMembershipUpdate({ method, path }: LegacyRequest): boolean {
-  const isMemberPath = path.includes("/members/");
-  return method === "PUT" && path.endsWith(isMemberPath ? "/attributes" : "/version");
+  return method === "PUT" && /^\/0\/(?:version|members\/[^/]+\/attributes)$/.test(path);
 }

@@ -245,7 +245,7 @@ function legacyRequest(method: string, path: string, value: string): Uint8Array 
   return Buffer.concat([Uint8Array.of(0x08, 7), ...texts, Uint8Array.from(numbers)]);
 }
 
-test("drops etcd 3.5's v2 membership requests, and treats other v2 requests as corruption", async () => {
+test("v2 requests of etcd 3.5 have no effect", async () => {
   const harness = await Harness.open();
   const attributes = legacyRequest("PUT", "/0/members/8e9e05c52164694d/attributes", '{"name":"a"}');
   const version = legacyRequest("PUT", "/0/version", "3.5.0");
@@ -256,10 +256,9 @@ test("drops etcd 3.5's v2 membership requests, and treats other v2 requests as c
     legacyRequest("DELETE", "/0/members/1/attributes", ""),
     legacyRequest("PUT", "/0/members/1/version", ""),
   ];
-  for (const other of others) {
-    const corrupt = await Harness.open();
-    assert.throws(() => corrupt.applyEntries([other], [0]), /unexpected non-metadata legacy v2 request RequestV2{ID:7/);
-  }
+  for (const other of [...others, legacyRequest("SYNC", "", ""), legacyRequest("QGET", "/1/key", "")])
+    assert.deepEqual(harness.applyEntries([other], [0]), []);
+  assert.deepEqual([harness.applier.appliedIndex, harness.store.currentRevision], [7, 1]);
 });
 
 test("validates adding, promoting, updating and removing members", async () => {

@@ -130,6 +130,8 @@ export class Applier {
   #appliedIndex: number;
   #appliedTerm: number;
   #dbSize = 0;
+  /** Number of ignored v2 requests, other than membership updates. */
+  #v2Requests = 0;
   #hasNoSpaceAlarm = false;
   #hasCorruptAlarm = false;
   // The message of committed Raft entries that is being applied. Its entries before position `#next` are done.
@@ -309,12 +311,16 @@ export class Applier {
     return true;
   }
 
-  /** Skips a legacy v2 request about membership. As in etcd, any other v2 request indicates corruption. */
+  /** Skips a request for the v2 store of etcd 3.5 members, which has no effect on their v3 data. */
   #dropLegacy(start: number, end: number): void {
     const request = readLegacyRequest(this.#bytes, start, end);
     const text = `RequestV2{ID:${request.id} Method:${JSON.stringify(request.method)} Path:${JSON.stringify(request.path)}}`;
-    if (!isMembershipUpdate(request)) throw new ApplyError(`unexpected non-metadata legacy v2 request ${text}`);
-    this.#options.logger.info("dropping legacy v2 WAL request", { request: text });
+    const { logger } = this.#options;
+    if (isMembershipUpdate(request)) return logger.info("dropping legacy v2 WAL request", { request: text });
+    // The warnings become rarer, because an etcd leader proposes two requests per second while a v2 key has a TTL.
+    const count = ++this.#v2Requests;
+    if (Number.isInteger(Math.log2(count)))
+      logger.warn("ignored a v2 request; only etcd 3.5 members hold v2 data", { request: text, count });
   }
 
   /** Runs `#request` for one time slice. Returns true if it is finished, in which case its entry has been ended. */

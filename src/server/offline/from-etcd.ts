@@ -69,7 +69,7 @@ export async function stageFromEtcd(
   try {
     const source = { file, fileBytes: databaseBytes(path), walDir, head };
     const { index } = positionOf(file);
-    const discardedV2Data = checkV2Data(from, head, index, policy) ?? undefined;
+    const discardedV2Data = checkV2Data(from, head, policy) ?? undefined;
     checkLog(source, index);
     requireSpaceToConvert(staging, estimatedBytes(file, staging));
     const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };

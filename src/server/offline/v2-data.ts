@@ -7,7 +7,6 @@ import { EntryType } from "../../platform/base/index.js";
 import {
   decodeRaftSnapshot,
   decodeSnapFile,
-  isMembershipUpdate,
   ProtoError,
   RaftRequestFields,
   readLegacyRequest,
@@ -30,12 +29,11 @@ interface LoggedRequest extends LegacyRequest {
 
 /**
  * Returns a description of the v2 data that the conversion discards, or null if there is none. Throws RestoreError if
- * the policy forbids that, or if the member would have to apply a v2 request.
+ * the policy forbids that.
  */
 export function checkV2Data(
   { snapDir, walDir }: MemberPaths,
   { snapshots }: EtcdLogHead,
-  consistentIndex: number,
   { discardV2Data = false }: V2DataPolicy,
 ): string | null {
   const stored = snapshots.map((mark) => snapFilePath(snapDir, mark)).findLast((path) => existsSync(path));
@@ -47,12 +45,7 @@ export function checkV2Data(
         "runs, then repeat this command with --discard-v2-data (docs/migrate.md)",
     );
   }
-  const unapplied = requests.find((request) => request.index > consistentIndex && !isMembershipUpdate(request));
-  if (unapplied === undefined) return found;
-  throw new RestoreError(
-    `WAL entry ${unapplied.index} is a v2 request that only etcd 3.5 can apply. Stop all v2 clients, start etcd 3.5 ` +
-      "on this member, write any v3 key, and stop etcd with SIGTERM (docs/migrate.md)",
-  );
+  return found;
 }
 
 function describeSnapFile(path: string): string | null {

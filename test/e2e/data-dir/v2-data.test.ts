@@ -62,15 +62,17 @@ test("v2 data in the Raft snapshot prevents adoption and conversion, unless it i
   assert.equal((await summaryOf(member)).keys, "3");
 });
 
-test("finds v2 keys that are only in the WAL, and never leaves a v2 request to be applied", async (t) => {
+test("finds v2 keys that are only in the WAL, and ignores the v2 requests that remain to be applied", async (t) => {
   const { site, writeRequest } = await createEtcdMember(t);
   const convert = ["convert", ...site.flags];
   writeRequest("PUT", "/0/version", { isApplied: false });
   await succeed(etcdutl, ...convert, `--output-dir=${join(site.root, "output")}`);
-  writeRequest("DELETE", "/1/app", { isApplied: false });
-  assert.match(await etcdutlError(...convert, "--discard-v2-data"), /only etcd 3.5 can apply/);
-  writeRequest("PUT", "/1/app/version");
-  assert.match(await etcdutlError(...convert), /writes the v2 key "\/app\/version"/);
+  for (const isApplied of [true, false]) {
+    writeRequest("PUT", "/1/app/version", { isApplied });
+    assert.match(await etcdutlError(...convert), /writes the v2 key "\/app\/version"/);
+  }
   assert.match((await succeed(etcdutl, ...convert, "--discard-v2-data")).stderr, /discarded the v2 store/);
-  assert.equal((await site.read(ours)).keys, "3");
+  const member = await site.start(ours);
+  assert.match(await member.waitForLog("ignored a v2 request"), /app\/version/);
+  assert.equal((await summaryOf(member)).keys, "3");
 });
