@@ -15,6 +15,7 @@ import { dirname } from "node:path";
 import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../../backup/index.js";
 import { syncDirectory, type EntryBatch, type Logger } from "../../platform/base/index.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
+import type { IdentityOrigin } from "./claim.js";
 
 interface HistoryFileOptions {
   readonly path: string;
@@ -28,6 +29,7 @@ interface Content {
   readonly segments: readonly Segment[];
   /** Absent in files of earlier releases. */
   readonly identity?: readonly string[];
+  readonly origin?: IdentityOrigin | undefined;
   readonly restoredRevision?: number | undefined;
 }
 
@@ -39,6 +41,7 @@ export class HistoryFile {
   readonly #logger: Logger;
   #lineage = new Lineage();
   #identity: readonly string[] = [];
+  #origin: IdentityOrigin | undefined;
   #isChanged = false;
   /** Whether the file that was loaded describes entries that the member has not applied. */
   #isOutdated = false;
@@ -56,7 +59,13 @@ export class HistoryFile {
     return this.#identity;
   }
 
-  setIdentity(identity: readonly string[]): void {
+  /** How the identity was formed. Undefined if an earlier release formed it. */
+  get origin(): IdentityOrigin | undefined {
+    return this.#origin;
+  }
+
+  setIdentity(identity: readonly string[], origin: IdentityOrigin | undefined): void {
+    this.#origin = origin;
     this.#identity = identity;
     void this.save();
   }
@@ -70,9 +79,10 @@ export class HistoryFile {
    * will be added when they are committed again.
    */
   load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
-    const { segments, identity = [], restoredRevision } = this.#read();
+    const { segments, identity = [], origin, restoredRevision } = this.#read();
     this.restoredRevision = restoredRevision;
     this.#identity = identity;
+    this.#origin = origin;
     const extended = (lineage: Lineage): Lineage => {
       lineage.mark(mark.index, mark.term);
       for (const batch of batches)
@@ -132,8 +142,8 @@ export class HistoryFile {
   }
 
   async #write(): Promise<void> {
-    const { segments, identity, restoredRevision } = this;
-    const content: Content = { wal: this.#wal, segments, identity, restoredRevision };
+    const { segments, identity, origin, restoredRevision } = this;
+    const content: Content = { wal: this.#wal, segments, identity, origin, restoredRevision };
     await writeFile(`${this.#path}.tmp`, encodeCheckedJson(content), { mode: 0o600, flush: true });
     await rename(`${this.#path}.tmp`, this.#path);
     await syncDirectory(dirname(this.#path));

@@ -149,6 +149,25 @@ test("a member that was restored from another snapshot is not overwritten when i
   assert.equal(((await c.status())["header"] as JsonObject)["revision"], "5");
 });
 
+test("a member that was down while its peers were converted to etcd and back rejoins them", async (t) => {
+  const [, a, b, c] = await start(t, undefined, shortLog);
+  const identified = ({ clientPort }: ClusterMember): Promise<unknown> =>
+    until(
+      async () => /identity="\w/.test(await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text()),
+      "the member has a lineage ID",
+    );
+  await identified(a);
+  await stop(a);
+  await write(b, "key", 30);
+  await stop(b, c);
+  for (const { dataDir } of [b, c]) await succeed(etcdutl, "convert", "--to=etcd", `--data-dir=${dataDir}`);
+  await restart(b, c);
+  await Promise.all([b, c].map(identified));
+  await restart(a);
+  assert.deepEqual(await keysOf(a), ["key"]);
+  await assertConsistent(a, b, c);
+});
+
 test("a leader that has lost a record ends its streams and steps down, and can be replaced", async (t) => {
   const [cluster, a, , c] = await start(t);
   await write(a, "key", 5);
