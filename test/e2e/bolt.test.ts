@@ -23,6 +23,8 @@ interface BucketShape {
   readonly entries: number;
   readonly keyBytes: number;
   readonly valueBytesMax: number;
+  /** Whether all values have the maximum size. */
+  readonly isUniform?: boolean;
 }
 
 const bucketOf = (name: string, kind: BucketShape, seed: number): BucketSource => ({
@@ -35,7 +37,8 @@ const bucketOf = (name: string, kind: BucketShape, seed: number): BucketSource =
       value: Buffer.alloc(0),
       next: (): boolean => {
         cursor.key.writeUInt32BE(++cursor.at);
-        cursor.value = Buffer.alloc(prng.below(1 + prng.below(kind.valueBytesMax + 1)), cursor.at);
+        const valueBytes = kind.isUniform ? kind.valueBytesMax : prng.below(1 + prng.below(kind.valueBytesMax + 1));
+        cursor.value = Buffer.alloc(valueBytes, cursor.at);
         return cursor.at < kind.entries;
       },
       get valueLength() {
@@ -83,6 +86,12 @@ test("the files we write pass bbolt's consistency check, and bbolt can write to 
     paths.push(path);
   }
   assert.ok(paths.length > 10);
+  for (let valueBytesMax = 50; valueBytesMax < 200_000; valueBytesMax = Math.ceil(valueBytesMax * 1.3)) {
+    const shape = { entries: Math.ceil(2e6 / (valueBytesMax + 500)), keyBytes: 17, valueBytesMax, isUniform: true };
+    const path = join(dir.path, `values-of-${valueBytesMax}.db`);
+    await writeFile(path, fileOf([bucketOf("key", shape, seed)], false));
+    paths.push(path);
+  }
   await promisify(execFile)(program, paths).catch((error: { stdout: string }) => assert.fail(error.stdout));
   await dir.remove();
 });

@@ -80,17 +80,37 @@ test("every branch has at least two children, because bbolt panics otherwise", (
   }
 });
 
-test("pages are about 90% full", () => {
+test("pages of short values are full", () => {
   const entries = randomEntries(new SeededPrng(seed), shapes["short values"]!);
   const content = entries.reduce((sum, [key, value]) => sum + key.length + value.length + 16, 0);
   const filled = content / fileOf([["key", entries]]).length;
-  assert.ok(filled > 0.85 && filled < 0.92, `${filled} of the file is content`);
+  assert.ok(filled > 0.95, `${filled} of the file is content`);
 });
 
-test("two values slightly larger than a page share three pages", () => {
-  const entries = Array.from({ length: 1000 }, (_, i) => [Buffer.from(String(i + 1000)), Buffer.alloc(4096)] as const);
-  const pages = fileOf([["key", entries]]).length / pageBytes;
-  assert.ok(pages >= 1500 && pages < 1520, `${pages} pages`);
+test("values of any size take no more pages than in the best leaves that bbolt would not split", () => {
+  const count = 600;
+  for (const valueBytes of [100, 700, 1000, 1100, 1400, 2000, 2100, 2800, 3100, 4096, 5000, 6200, 8200, 20_000]) {
+    const value = Buffer.alloc(valueBytes);
+    const file = open(fileOf([["key", Array.from({ length: count }, (_, i) => [Buffer.from(`${i + 1000}`), value])]]));
+    let leafPages = 0;
+    for (let id = 2; id < file.meta.root;) {
+      const { page, header } = file.page(id);
+      if (page.isLeaf) leafPages += 1 + header.overflow;
+      assert.ok(!page.isLeaf || header.overflow === 0 || page.count <= 4, `bbolt would split page ${id}`);
+      id += 1 + header.overflow;
+    }
+    const pagesOf = (entries: number): number => Math.ceil((16 + entries * (20 + valueBytes)) / pageBytes);
+    for (let entries = 1; entries <= 4 || pagesOf(entries) === 1; entries++) {
+      const pages = Math.ceil(count / entries) * pagesOf(entries);
+      assert.ok(leafPages <= pages, `${valueBytes} bytes: ${leafPages} pages, but ${pages} in leaves of ${entries}`);
+    }
+  }
+});
+
+test("values that take a page each still share leaves, which saves branches", () => {
+  const entries = Array.from({ length: 600 }, (_, i) => [Buffer.from(`${i + 1000}`), Buffer.alloc(3500)] as const);
+  const file = open(fileOf([["key", entries]]));
+  assert.equal(file.page(file.bucket("key")!.root).page.count, 150);
 });
 
 describe("detects corruption", () => {

@@ -62,8 +62,7 @@ func check(path string) error {
 	})
 }
 
-// compareSize fails if the file is larger than one produced by etcd's defrag, allowing some slack for the last pages of
-// buckets.
+// compareSize fails if the file is larger than one produced by etcd's defrag.
 func compareSize(path string) error {
 	db, err := bolt.Open(path, 0o600, &bolt.Options{ReadOnly: true})
 	if err != nil {
@@ -86,7 +85,7 @@ func compareSize(path string) error {
 		return err
 	}
 	return other.View(func(theirs *bolt.Tx) error {
-		if allowed := theirs.Size() + theirs.Size()/100 + 16384; tx.Size() > allowed {
+		if tx.Size() > theirs.Size() {
 			return fmt.Errorf("%d bytes, but only %d when written by bbolt", tx.Size(), theirs.Size())
 		}
 		return nil

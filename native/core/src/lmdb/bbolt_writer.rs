@@ -5,10 +5,15 @@
 //! of an LMDB environment, which make up etcd's `key` bucket.
 //!
 //! A bbolt file starts with the location of its root, so a counting pass must precede the pass that writes. Pages are
-//! emitted as they are completed, children before their parents, so only one page per level is being filled.
+//! emitted as they are completed, children before their parents, so memory use does not grow with the tree.
+//!
+//! The file's size counts against etcd's quota, so entries are divided into leaves in the way that takes the fewest
+//! pages. Only leaves that bbolt itself leaves whole are used. Larger ones would waste less space, but etcd's next
+//! compaction would split them, and could double the file.
 
 use super::records::{LeafCursor, Records};
 use super::{CHECKSUM_BYTES, LmdbError, compression, corrupt};
+use std::ops::Range;
 use std::sync::Arc;
 
 const PAGE_BYTES: usize = 4096;
@@ -16,11 +21,10 @@ const HEADER_BYTES: usize = 16;
 const ELEMENT_BYTES: usize = 16;
 const BRANCH: u16 = 1;
 const LEAF: u16 = 2;
-/// Target fill level of a page, as in etcd's defragmentation. It leaves space for later writes to the file.
-const FILL_BYTES: usize = PAGE_BYTES * 9 / 10;
-/// Minimum number of entries in a leaf before it may be closed, as in bbolt's splitting. Two values slightly larger than
-/// a page then share three pages instead of taking two each.
-const FULL_ENTRIES_MIN: usize = 2;
+/// Maximum number of entries in a leaf of several pages. bbolt splits one with more when it next writes to it.
+const OVERFLOW_ENTRIES_MAX: usize = 4;
+/// Size of the entries that are collected before they are divided into leaves.
+const PENDING_BYTES: usize = 256 << 10;
 /// Minimum number of children of a branch before it may be closed, including the one that moves to the next branch.
 const FULL_CHILDREN_MIN: usize = 3;
 
@@ -38,7 +42,8 @@ pub struct TreeSize {
 /// A pass over the entries of one tree, in key order, that either counts or builds its pages.
 pub struct BboltTreeWriter {
     pages: Pages,
-    leaf: Builder,
+    /// The entries that are not in a leaf yet.
+    pending: Builder,
     /// The branch being filled at each level, lowest level first.
     branches: Vec<Builder>,
     entries: u64,
@@ -58,7 +63,7 @@ impl BboltTreeWriter {
                 output: first_page.map(|_| Vec::new()),
                 read_offset: 0,
             },
-            leaf: Builder::new(LEAF),
+            pending: Builder::new(LEAF),
             branches: Vec::new(),
             entries: 0,
             size: None,
@@ -87,9 +92,11 @@ impl BboltTreeWriter {
     /// Completes the remaining pages.
     pub fn finish(&mut self) -> TreeSize {
         assert!(self.size.is_none(), "the tree is finished");
-        let mut leaf = std::mem::replace(&mut self.leaf, Builder::new(LEAF));
-        let leaf_bytes = self.branches.is_empty().then(|| leaf.bytes());
-        close(&mut leaf, 0, &mut self.branches, &mut self.pages);
+        let leaves = self.pending.plan_leaves();
+        let leaf_bytes =
+            (self.branches.is_empty() && leaves.len() == 1).then(|| self.pending.bytes());
+        self.close_leaves(&leaves);
+        self.pending = Builder::new(LEAF);
         let mut level = 0;
         while self.branches[level].count() > 1 {
             close_branch(level, &mut self.branches, &mut self.pages);
@@ -125,12 +132,29 @@ impl BboltTreeWriter {
 
     fn add(&mut self, flags: u32, key: &[u8], value: &Value) {
         assert!(self.size.is_none(), "the tree is finished");
-        let added = ELEMENT_BYTES + key.len() + value.length();
-        if self.leaf.count() >= FULL_ENTRIES_MIN && self.leaf.bytes() + added > FILL_BYTES {
-            close(&mut self.leaf, 0, &mut self.branches, &mut self.pages);
+        if self.pending.count() >= OVERFLOW_ENTRIES_MAX && self.pending.bytes() >= PENDING_BYTES {
+            let mut leaves = self.pending.plan_leaves();
+            // The entries that follow may fill the last leaves better.
+            let held = (leaves.len() / 2).min(OVERFLOW_ENTRIES_MAX);
+            leaves.truncate(leaves.len() - held);
+            self.close_leaves(&leaves);
         }
-        self.leaf.add(flags.into(), key, value);
+        self.pending.add(flags.into(), key, value);
         self.entries += 1;
+    }
+
+    /// Writes the first pending entries as `leaves`, and removes them.
+    fn close_leaves(&mut self, leaves: &[Range<usize>]) {
+        for leaf in leaves {
+            close(
+                &self.pending.node(leaf.clone()),
+                0,
+                &mut self.branches,
+                &mut self.pages,
+            );
+        }
+        self.pending
+            .remove_first(leaves.last().map_or(0, |leaf| leaf.end));
     }
 }
 
@@ -224,27 +248,26 @@ fn plain_length(key: &[u8], stored: &[u8]) -> Result<usize, LmdbError> {
     }
 }
 
-/// Writes and clears `page`, and adds it as a child to the branch at `level`.
-fn close(page: &mut Builder, level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
-    let key = page.first_key().to_vec();
-    let number = pages.add(page);
+/// Writes `node`, and adds it as a child to the branch at `level`.
+fn close(node: &Node, level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
+    let number = pages.add(node);
     if level == branches.len() {
         branches.push(Builder::new(BRANCH));
     }
     let parent = &mut branches[level];
-    if parent.count() >= FULL_CHILDREN_MIN && parent.bytes() > FILL_BYTES {
+    if parent.count() >= FULL_CHILDREN_MIN && parent.bytes() > PAGE_BYTES {
         // Move the last child to the next branch, so that the new child is never a branch's only one. bbolt panics
         // when it rebalances below a branch with a single child.
         let (last, last_key) = parent.pop_child();
         close_branch(level, branches, pages);
         branches[level].add(last, &last_key, &Value::Known(&[]));
     }
-    branches[level].add(number, &key, &Value::Known(&[]));
+    branches[level].add(number, node.first_key(), &Value::Known(&[]));
 }
 
 fn close_branch(level: usize, branches: &mut Vec<Builder>, pages: &mut Pages) {
-    let mut branch = std::mem::replace(&mut branches[level], Builder::new(BRANCH));
-    close(&mut branch, level + 1, branches, pages);
+    let branch = std::mem::replace(&mut branches[level], Builder::new(BRANCH));
+    close(&branch.node(0..branch.count()), level + 1, branches, pages);
 }
 
 /// Output pages in order of completion: children come before their parents.
@@ -262,15 +285,14 @@ struct Pages {
 }
 
 impl Pages {
-    fn add(&mut self, page: &mut Builder) -> u64 {
+    fn add(&mut self, node: &Node) -> u64 {
         let number = self.next;
-        self.last_count = page.bytes().div_ceil(PAGE_BYTES) as u64;
+        self.last_count = node.bytes().div_ceil(PAGE_BYTES) as u64;
         self.next += self.last_count;
         self.count += self.last_count;
         if let Some(output) = &mut self.output {
-            page.write(number, self.last_count, output);
+            node.write(number, self.last_count, output);
         }
-        page.clear();
         number
     }
 
@@ -318,9 +340,17 @@ struct Element {
     child_or_flags: u64,
     key_bytes: usize,
     value_bytes: usize,
+    /// Offset of the key in `Builder::data`.
+    offset: usize,
 }
 
-/// A page being filled.
+impl Element {
+    fn bytes(&self) -> usize {
+        ELEMENT_BYTES + self.key_bytes + self.value_bytes
+    }
+}
+
+/// Collects the children of a branch, or the entries of several leaves.
 struct Builder {
     kind: u16,
     elements: Vec<Element>,
@@ -348,6 +378,7 @@ impl Builder {
     }
 
     fn add(&mut self, child_or_flags: u64, key: &[u8], value: &Value) {
+        let offset = self.data.len();
         self.data.extend_from_slice(key);
         if let Value::Known(value) = value {
             self.data.extend_from_slice(value);
@@ -357,12 +388,69 @@ impl Builder {
             child_or_flags,
             key_bytes: key.len(),
             value_bytes: value.length(),
+            offset,
         });
     }
 
-    fn first_key(&self) -> &[u8] {
-        let length = self.elements.first().map_or(0, |first| first.key_bytes);
-        &self.data[..length]
+    /// Divides the entries into at least one leaf, such that the leaves take the fewest pages.
+    fn plan_leaves(&self) -> Vec<Range<usize>> {
+        let count = self.count();
+        let mut bytes_before = vec![0; count + 1];
+        for (i, element) in self.elements.iter().enumerate() {
+            bytes_before[i + 1] = bytes_before[i] + element.bytes();
+        }
+        // For the entries from each index on: the fewest pages that they take, and where their first leaf then ends.
+        let mut best = vec![(0, count); count + 1];
+        let mut page_end = count;
+        for start in (0..count).rev() {
+            let bytes = |end: usize| bytes_before[end] - bytes_before[start];
+            let pages = |end: usize| (HEADER_BYTES + bytes(end)).div_ceil(PAGE_BYTES);
+            let unused_per_entry =
+                |end: usize| (pages(end) * PAGE_BYTES - bytes(end)) / (end - start);
+            while pages(page_end) > 1 {
+                page_end -= 1;
+            }
+            // A leaf is never shorter than what fits in one page.
+            let ends =
+                page_end.max(start + 1)..=page_end.max(count.min(start + OVERFLOW_ENTRIES_MAX));
+            // Of equal choices, the fullest leaves the unused space to the last leaves, which are planned again.
+            // Of those, the longest needs the fewest branches.
+            best[start] = ends
+                .rev()
+                .map(|end| (pages(end) + best[end].0, end))
+                .min_by_key(|&(total, end)| (total, unused_per_entry(end)))
+                .expect("a leaf can end after its first entry");
+        }
+        let leaf_at = |start: usize| start..best[start].1;
+        std::iter::successors(Some(leaf_at(0)), |leaf| {
+            (leaf.end < count).then(|| leaf_at(leaf.end))
+        })
+        .collect()
+    }
+
+    fn offset_of(&self, index: usize) -> usize {
+        self.elements
+            .get(index)
+            .map_or(self.data.len(), |element| element.offset)
+    }
+
+    fn node(&self, range: Range<usize>) -> Node<'_> {
+        Node {
+            kind: self.kind,
+            data: &self.data[self.offset_of(range.start)..self.offset_of(range.end)],
+            elements: &self.elements[range],
+        }
+    }
+
+    fn remove_first(&mut self, count: usize) {
+        let offset = self.offset_of(count);
+        self.data.drain(..offset);
+        for element in self.elements.drain(..count) {
+            self.data_bytes -= element.key_bytes + element.value_bytes;
+        }
+        for element in &mut self.elements {
+            element.offset -= offset;
+        }
     }
 
     /// Removes the last child from a branch. Returns its page number and first key.
@@ -371,17 +459,35 @@ impl Builder {
         self.data_bytes -= last.key_bytes;
         (last.child_or_flags, self.data.split_off(self.data_bytes))
     }
+}
+
+/// A complete leaf or branch, which takes one or more pages.
+struct Node<'a> {
+    kind: u16,
+    elements: &'a [Element],
+    data: &'a [u8],
+}
+
+impl Node<'_> {
+    fn bytes(&self) -> usize {
+        HEADER_BYTES + self.elements.iter().map(Element::bytes).sum::<usize>()
+    }
+
+    fn first_key(&self) -> &[u8] {
+        let length = self.elements.first().map_or(0, |first| first.key_bytes);
+        &self.data[..length]
+    }
 
     fn write(&self, number: u64, pages: u64, into: &mut Vec<u8>) {
         let end = into.len() + pages as usize * PAGE_BYTES;
         into.reserve(end - into.len());
         into.extend_from_slice(&number.to_le_bytes());
         into.extend_from_slice(&self.kind.to_le_bytes());
-        into.extend_from_slice(&(self.count() as u16).to_le_bytes());
+        into.extend_from_slice(&(self.elements.len() as u16).to_le_bytes());
         into.extend_from_slice(&(pages as u32 - 1).to_le_bytes());
         // Offset from an element to its key.
-        let mut key_offset = self.count() * ELEMENT_BYTES;
-        for element in &self.elements {
+        let mut key_offset = self.elements.len() * ELEMENT_BYTES;
+        for element in self.elements {
             let (key_offset_bytes, key_bytes) = (
                 (key_offset as u32).to_le_bytes(),
                 (element.key_bytes as u32).to_le_bytes(),
@@ -398,13 +504,7 @@ impl Builder {
             }
             key_offset = key_offset + element.key_bytes + element.value_bytes - ELEMENT_BYTES;
         }
-        into.extend_from_slice(&self.data);
+        into.extend_from_slice(self.data);
         into.resize(end, 0);
-    }
-
-    fn clear(&mut self) {
-        self.elements.clear();
-        self.data.clear();
-        self.data_bytes = 0;
     }
 }
