@@ -15,7 +15,7 @@
  * - The database in use stays intact until a single rename replaces it.
  *
  *   const jobs = new JobPool({ logger, fatal });
- *   const snapshots = new SnapshotClient({ dbPath, flush, logger, jobs });
+ *   const snapshots = new SnapshotClient({ dbPath, quotaBytes, flush, logger, jobs });
  *   if (!snapshots.start(callId, call)) reject(callId);         // the job runs while any snapshot is in progress
  *   await jobs.checkSnapshot(file, { index, term });
  *   await snapshots.stop();

@@ -7,7 +7,7 @@ import { MessageChannel, type MessagePort } from "node:worker_threads";
 import type { Logger } from "../platform/base/index.js";
 import { EtcdError, GrpcCode } from "../proto/errors/index.js";
 import type { SnapshotFreshness } from "../proto/index.js";
-import type { SnapshotState } from "../storage/snap/index.js";
+import { etcdQuotaFor, type SnapshotState } from "../storage/snap/index.js";
 import type { JobPool } from "./job-pool.js";
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
 import { OutgoingSnapshot } from "./outgoing-snapshot.js";
@@ -21,6 +21,8 @@ const transfersMax = 4;
 
 interface SnapshotClientOptions {
   readonly dbPath: string;
+  /** The member's backend quota. */
+  readonly quotaBytes: number;
   /** Commits everything that has been applied. */
   readonly flush: () => Promise<void>;
   readonly logger: Logger;
@@ -193,6 +195,17 @@ export class SnapshotClient {
     for (const [callId, other] of this.#transferOfCall) if (other === transfer) this.#transferOfCall.delete(callId);
   }
 
+  /** The snapshot is still sent: its receiver may have another quota, and a follower cannot catch up without it. */
+  #warnIfOverQuota(fileBytes: number): void {
+    const { quotaBytes, logger } = this.#options;
+    const neededBytes = etcdQuotaFor(fileBytes);
+    if (neededBytes <= quotaBytes) return;
+    logger.warn("an etcd member that uses this snapshot needs a higher --quota-backend-bytes than this member", {
+      "quota-size-bytes": quotaBytes,
+      "needed-quota-bytes": neededBytes,
+    });
+  }
+
   #onMessage(message: FromSnapshots): void {
     switch (message.type) {
       case "ended":
@@ -200,6 +213,9 @@ export class SnapshotClient {
         this.#fileEnded(message.transfer, message.error);
         this.#activeInJob.delete(message.transfer);
         this.#endJobIfIdle();
+        break;
+      case "sized":
+        this.#warnIfOverQuota(message.fileBytes);
         break;
       case "opened":
         this.#fileOpened(message.transfer, message.state);

@@ -27,6 +27,8 @@ export type ToSnapshots =
 export type FromSnapshots =
   /** `error` is null if the transfer succeeded or was canceled. */
   | { readonly type: "ended"; readonly transfer: number; readonly error: string | null }
+  /** Reports the length of a bbolt file, before any of it is sent. */
+  | { readonly type: "sized"; readonly fileBytes: number }
   /** Reports the file's length and the state that it holds. */
   | { readonly type: "opened"; readonly transfer: number; readonly state: SnapshotState }
   /** The next chunk of the file. The first few follow "opened", and one more follows each "writable". */

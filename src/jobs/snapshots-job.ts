@@ -260,7 +260,10 @@ export class SnapshotsJob {
     let sliceEndMs = performance.now() + sliceMs;
     for (;;) {
       const step = steps.next();
-      if (step.done === true) return step.value;
+      if (step.done === true) {
+        this.#dependencies.post({ type: "sized", fileBytes: step.value.fileBytes });
+        return step.value;
+      }
       if (performance.now() < sliceEndMs) continue;
       await this.#pause(transfer);
       sliceEndMs = performance.now() + sliceMs;

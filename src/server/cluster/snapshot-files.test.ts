@@ -91,6 +91,7 @@ async function createHarness(t: TestContext, kind: (typeof kinds)[number] = "bbo
   await target.flush();
   const client = new SnapshotClient({
     dbPath: join(dir, "source"),
+    quotaBytes: Infinity,
     flush: () => source.flush(),
     logger: silentLogger,
     jobs,

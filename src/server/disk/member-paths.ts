@@ -33,6 +33,8 @@ export interface MemberPaths {
   readonly walGuard: string;
   /** Records the last --wal-dir, so that an error can name it. Absent while the WAL is in `member/wal`. */
   readonly walDirNote: string;
+  /** Records the last --quota-backend-bytes; see quota-note.ts. */
+  readonly quotaNote: string;
   /** Locked with flock while a process uses the directory. */
   readonly lockFile: string;
   /** Exists during a bootstrap. Nothing has been acknowledged yet, so the next start may discard what it finds. */
@@ -79,6 +81,7 @@ export function memberPaths(dataDir: string, walDir: string): MemberPaths {
     keyIndexFile: join(snapDir, "db.key-index"),
     walGuard: join(actualWalDir, "etcd-ts.wal"),
     walDirNote: join(memberDir, "wal-dir"),
+    quotaNote: join(memberDir, "quota"),
     lockFile: join(memberDir, "lock"),
     bootstrapMark: join(memberDir, "bootstrap"),
     repairMark: join(memberDir, "mending"),

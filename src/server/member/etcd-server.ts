@@ -29,6 +29,7 @@ import { HistoryFile } from "../divergence/history-file.js";
 import { QuarantineMark } from "../divergence/quarantine-mark.js";
 import { DatabaseLock } from "../disk/database-lock.js";
 import { writeDurably } from "../disk/durable-files.js";
+import { noteQuota } from "../disk/quota-note.js";
 import { DataVolumes } from "../disk/data-volumes.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { LowDiskMark } from "../disk/low-disk-mark.js";
@@ -142,6 +143,7 @@ export class EtcdServer {
     const spaceLow = registry.gauge("etcd_disk_space_low");
     space.onPoll((isLow) => spaceLow.set(isLow ? 1 : 0));
     await space.poll();
+    noteQuota(dataDir.paths, config.quotaBackendBytes, logger);
     const quotaBytes = quotaBytesOf(config.quotaBackendBytes);
     const containment = config.containGrowth
       ? new Containment({ quotaBytes, path: dataDir.paths.containmentFile, apply, disk: space, registry, logger })
@@ -149,6 +151,7 @@ export class EtcdServer {
     const databaseLock = config.memoryMlock ? await DatabaseLock.hold(dataDir.paths.dbPath, logger) : null;
     const snapshots = new SnapshotClient({
       dbPath: dataDir.paths.dbPath,
+      quotaBytes,
       flush: () => apply.flush(),
       logger,
       jobs,

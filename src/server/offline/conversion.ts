@@ -15,13 +15,13 @@ import { checkLegacyNotOverwritten } from "../disk/legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
 import { createDataDir, RestoreError } from "../disk/new-data-dir.js";
 import { lockStoppedMember, checkNoBootstrapOrRepair } from "./stopped-member.js";
-import { stageForEtcd } from "./to-etcd.js";
+import { stageForEtcd, type QuotaPolicy } from "./to-etcd.js";
 import type { V2DataPolicy } from "./v2-data.js";
 
 /** The server whose format a data directory has. */
 type DataFormat = "etcd" | "etcd-ts";
 
-export interface Conversion extends V2DataPolicy {
+export interface Conversion extends V2DataPolicy, QuotaPolicy {
   readonly from: DataDirs;
   readonly format: DataFormat;
   readonly onProgress: ProgressListener;
@@ -48,7 +48,7 @@ export async function convertInto(
   }
   const held = lockStoppedMember(from);
   try {
-    return await createDataDir(to, (staging) => stageForEtcd(held, staging, onProgress));
+    return await createDataDir(to, (staging) => stageForEtcd(held, staging, onProgress, policy));
   } finally {
     held.release();
   }
@@ -74,7 +74,7 @@ export async function convertInPlace({
     recoverDataDir(held, silentLogger);
     if (isEtcdMember(paths)) return format === "etcd" ? null : await switchFromEtcd(held, { onProgress }, policy);
     checkDataDirComplete(paths);
-    return format === "etcd-ts" ? null : await switchToEtcd(held, onProgress);
+    return format === "etcd-ts" ? null : await switchToEtcd(held, onProgress, policy);
   } finally {
     held.release();
   }
@@ -112,10 +112,14 @@ export function removeOwnMarkers({ bootstrapMark, repairMark, lostMark, rejoinMa
   for (const path of [bootstrapMark, repairMark, lostMark, rejoinMark]) rmSync(path, { force: true });
 }
 
-async function switchToEtcd(held: HeldDataDir, onProgress: ProgressListener): Promise<ConvertedInPlace> {
+async function switchToEtcd(
+  held: HeldDataDir,
+  onProgress: ProgressListener,
+  policy: QuotaPolicy,
+): Promise<ConvertedInPlace> {
   checkNoBootstrapOrRepair(held.paths);
   const keptAs = keepName("etcd-ts");
-  const converted = await switchFiles(held.paths, keptAs, (staging) => stageForEtcd(held, staging, onProgress));
+  const converted = await switchFiles(held.paths, keptAs, (staging) => stageForEtcd(held, staging, onProgress, policy));
   return { ...converted, keptAs };
 }
 

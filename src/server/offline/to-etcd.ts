@@ -5,6 +5,7 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
+import { quotaBytesOf } from "../../apply/index.js";
 import { copyPrivately, EntryType, syncPath, writeChunks } from "../../platform/base/index.js";
 import { runToCompletion } from "../../storage/bolt/index.js";
 import { parseConfState, parseMember } from "../../state/membership/index.js";
@@ -12,7 +13,7 @@ import { crc32c } from "../../platform/native/index.js";
 import { encodeRaftSnapshot, encodeSnapFile, type SnapshotMark } from "../../proto/index.js";
 import { checkEnvironment, environmentFileProblem, PinnedReader } from "../../storage/backend/index.js";
 import { writeEtcdLog } from "../../storage/etcd-log/index.js";
-import { SnapshotFileWriter, type SnapshotState } from "../../storage/snap/index.js";
+import { etcdQuotaFor, SnapshotFileWriter, type SnapshotState } from "../../storage/snap/index.js";
 import { v2StoreOf } from "../cluster/snapshot-files.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { Converted, ProgressListener } from "./converted.js";
@@ -20,8 +21,16 @@ import { checkNotMarkedLost, type HeldDataDir } from "../disk/data-dir.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { memberPaths, type DataDirs } from "../disk/member-paths.js";
 import { RestoreError } from "../disk/new-data-dir.js";
+import { notedQuota } from "../disk/quota-note.js";
 import { requireSpaceToConvert } from "../disk/staging-space.js";
 import { readMemberLog } from "./stopped-member.js";
+
+export interface QuotaPolicy {
+  /** The --quota-backend-bytes that etcd will run with. Defaults to the member's last one. */
+  readonly quotaBackendBytes?: number | undefined;
+  /** Receives the quota that etcd needs, before anything is written, if there is none to compare it with. */
+  readonly onUnknownQuota?: (neededBytes: number) => void;
+}
 
 /**
  * Builds etcd's database and WAL in `staging`. Throws RestoreError, DataDirError, WalError, or an error for a corrupt
@@ -31,15 +40,19 @@ export async function stageForEtcd(
   from: HeldDataDir,
   staging: DataDirs,
   onProgress: ProgressListener,
+  { quotaBackendBytes = notedQuota(from.paths), onUnknownQuota }: QuotaPolicy,
 ): Promise<Converted> {
   checkNotMarkedLost(from.paths);
   const { identity, log } = await readMemberLog(from);
   checkEnvironment(from.paths.dbPath);
   const { snapDir, walDir, dbPath } = memberPaths(staging.dataDir, staging.walDir);
   mkdirSync(snapDir, { recursive: true, mode: 0o700 });
-  const state = await writeBoltFile(from.paths.dbPath, dbPath, onProgress, (bytes) =>
-    requireSpaceToConvert(staging, bytes),
-  );
+  const state = await writeBoltFile(from.paths.dbPath, dbPath, onProgress, ({ fileBytes, index }) => {
+    const neededBytes = etcdQuotaFor(fileBytes + growthAfter(index, log));
+    if (quotaBackendBytes === undefined) onUnknownQuota?.(neededBytes);
+    else requireQuota(neededBytes, quotaBytesOf(quotaBackendBytes));
+    requireSpaceToConvert(staging, fileBytes);
+  });
   const mark = markOf(state);
   verifyWalMatchesBackend(from, log, { consistentIndex: mark.index, term: mark.term });
   if (state.hasTenants && log.lastIndex > mark.index) throw new RestoreError(unappliedTenantEntries);
@@ -61,6 +74,24 @@ export async function stageForEtcd(
     torn: null,
     endsTenants: state.hasTenants,
   };
+}
+
+/** Estimates what the entries after `index` add to etcd's database. They can leave half of each page unused. */
+function growthAfter(index: number, { batches }: ReplayedLog): number {
+  let bytes = 0;
+  for (const batch of batches)
+    for (let at = Math.max(index + 1, batch.firstIndex); at <= batch.lastIndex; at++)
+      bytes += batch.endOf(at) - batch.startOf(at);
+  return 2 * bytes;
+}
+
+function requireQuota(neededBytes: number, quotaBytes: number): void {
+  if (neededBytes <= quotaBytes) return;
+  throw new RestoreError(
+    `etcd would reject writes: it needs a quota of at least ${neededBytes} bytes for this data, not ${quotaBytes}. ` +
+      "Raise --quota-backend-bytes in etcd's configuration, with room to grow, and pass the same flag to this " +
+      "command. Nothing was changed",
+  );
 }
 
 /**
@@ -118,21 +149,22 @@ export async function boltCopyOf(
   }
 }
 
-/** Writes the verified LMDB file `dbPath` as a bbolt file. `checkSize` receives its size first, and may throw. */
+/** Writes the verified LMDB file `dbPath` as a bbolt file. `check` receives its size and state first, and may throw. */
 export async function writeBoltFile(
   dbPath: string,
   path: string,
   onProgress: ProgressListener,
-  checkSize?: (fileBytes: number) => void,
+  check?: (state: SnapshotState) => void,
 ): Promise<SnapshotState> {
   const reader = new PinnedReader(dbPath);
   const read = reader.pin();
   try {
     const writer = new SnapshotFileWriter(read);
     const layout = runToCompletion(writer.size());
-    checkSize?.(layout.fileBytes);
+    const state = writer.stateOf(layout.fileBytes);
+    check?.(state);
     await writeFile(path, writer.write(layout), (done) => onProgress(done, layout.fileBytes));
-    return writer.stateOf(layout.fileBytes);
+    return state;
   } finally {
     read.release();
     await reader.close();

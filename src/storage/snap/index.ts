@@ -40,3 +40,4 @@ export {
 } from "./snapshot-file.js";
 export { snapshotChunkBytes, SnapshotFileWriter, type SnapshotState } from "./snapshot-file-writer.js";
 export { digestBytes, SnapshotWriter, windowBytes } from "./snapshot-writer.js";
+export { etcdQuotaFor } from "./etcd-quota.js";

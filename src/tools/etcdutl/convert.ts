@@ -3,7 +3,7 @@
  * and unrelated to etcd's `migrate`, which changes the storage version.
  */
 import { join } from "node:path";
-import { badArguments, boolFlag, command, log, stringFlag } from "../cli/index.js";
+import { badArguments, boolFlag, command, intFlag, log, stringFlag } from "../cli/index.js";
 import {
   convertInPlace,
   convertInto,
@@ -29,6 +29,7 @@ export const convertCommand = command({
     ),
     "output-wal-dir": stringFlag("WAL directory to create (use --output-dir if none given)"),
     "discard-v2-data": boolFlag("Convert a member of etcd even if it has data in the v2 store, which is left out"),
+    "quota-backend-bytes": intFlag("With --to etcd, the quota that etcd will run with (default: the member's last)"),
     to: stringFlag("Format to convert to: etcd-ts or etcd", "etcd-ts", { choices: ["etcd-ts", "etcd"] }),
   },
   required: ["data-dir"],
@@ -49,6 +50,11 @@ export const convertCommand = command({
       format,
       onProgress: progress.update,
       discardV2Data: flags["discard-v2-data"],
+      quotaBackendBytes: flagSet.isChanged("quota-backend-bytes") ? flags["quota-backend-bytes"] : undefined,
+      onUnknownQuota: (neededBytes) =>
+        log("warn", "the member's quota is unknown; check --quota-backend-bytes before you start etcd", {
+          "needed-quota-bytes": neededBytes,
+        }),
     };
     const startMs = performance.now();
     try {

@@ -1,9 +1,9 @@
-/** Tests that values which fit the quota in etcd also fit it in LMDB, which needs more pages for them. */
+/** Tests the quota for data that moves between etcd and etcd-ts, which need different numbers of pages for it. */
 import assert from "node:assert/strict";
-import { statSync } from "node:fs";
+import { rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { base64, callAt, Cluster, etcdTest, test, until, type JsonObject } from "../../support/index.js";
-import { asMember, etcdctl, etcdutl, ours, Site, succeed } from "./harness.js";
+import { asMember, etcdctl, etcdutl, etcdutlError, ours, Site, succeed } from "./harness.js";
 
 const quotaBytes = 4_000_000;
 const flags = [`--quota-backend-bytes=${quotaBytes}`];
@@ -84,4 +84,32 @@ etcdTest("large values fit after replication, snapshots from either server, and 
   await lagging.relaunch().waitForLog("applied snapshot");
   await lagging.member!.ready();
   await assertWritable(lagging.clientPort);
+});
+
+test("a snapshot and a conversion name the quota that etcd needs, if it is higher", async (t) => {
+  const site = await Site.create(t);
+  const member = await site.start(ours, "--quota-backend-bytes=2500000", "--backend-compression");
+  await fill(member.port);
+  await succeed(etcdctl, `--endpoints=127.0.0.1:${member.port}`, "snapshot", "save", join(site.root, "saved"));
+  await member.waitForLog("needed-quota-bytes");
+  await member.stop();
+  const convert = ["convert", "--to=etcd", ...site.flags];
+  const [, needed] = /at least (\d+) bytes for this data, not 2500000/.exec(await etcdutlError(...convert))!;
+  await succeed(etcdutl, ...convert, `--quota-backend-bytes=${needed}`, `--output-dir=${join(site.root, "output")}`);
+  rmSync(site.paths.quotaNote);
+  assert.match((await succeed(etcdutl, ...convert)).stderr, new RegExp(`quota is unknown.*${needed}`));
+});
+
+etcdTest("etcd accepts writes with the quota that a conversion names, also after a crash", async (t, { etcd }) => {
+  const site = await Site.create(t);
+  const member = await site.start(ours, "--backend-batch-interval=1h");
+  await fill(member.port);
+  await callAt(member.port, "Maintenance/Hash", {});
+  await fill(member.port);
+  await member.kill();
+  const convert = ["convert", "--to=etcd", ...site.flags];
+  const [, needed] = /at least (\d+) bytes/.exec(await etcdutlError(...convert, ...flags))!;
+  await succeed(etcdutl, ...convert);
+  const { port } = await site.start([etcd], `--quota-backend-bytes=${needed}`, "--backend-batch-limit=1");
+  for (let i = 0; i < 5; i++) await callAt(port, "KV/Put", { key: base64("more") });
 });
