@@ -83,6 +83,7 @@ type Handler =
   | "tenantList"
   | "usage"
   | AuthQuery
+  | "grant"
   | "watch"
   | "unknown";
 
@@ -103,6 +104,7 @@ const handlers: Readonly<Record<string, Handler>> = {
   "/etcdserverpb.Auth/UserList": "userList",
   "/etcdserverpb.Auth/RoleGet": "roleGet",
   "/etcdserverpb.Auth/RoleList": "roleList",
+  "/etcdserverpb.Auth/RoleGrantPermission": "grant",
   "/etcdserverpb.Watch/Watch": "watch",
 };
 
@@ -410,6 +412,9 @@ export class Calls {
       case "roleGet":
       case "roleList":
         this.#auth.respond(handler, callId, bytes, messageStart, messageEnd);
+        break;
+      case "grant":
+        this.#auth.planGrant(callId, caller, bytes, messageStart, messageEnd);
         break;
       case "hashKv":
         this.hashes.enqueueHashKv(callId, header.raftTerm, bytes, messageStart, messageEnd);

@@ -10,10 +10,12 @@ import { ErrAuthFailed, ErrNameTooLong, ErrPasswordTooLong, EtcdError, toStatus 
 import { callRecord } from "../../platform/native/index.js";
 import {
   decodeAuthRoleAddRequest,
+  decodeAuthRoleGrantPermissionRequest,
   decodeAuthUserAddRequest,
   decodeAuthUserChangePasswordRequest,
   encodeAuthenticateRequest,
   encodeAuthenticateResponse,
+  encodeAuthRoleRevokePermissionRequest,
   encodeAuthUserAddRequest,
   encodeAuthUserChangePasswordRequest,
   encodeInternalAuthenticateRequest,
@@ -24,6 +26,7 @@ import { methodIndex } from "./methods.js";
 
 type AuthEvent = Parameters<AuthListener["authEvent"]>[0];
 type Credentials = Extract<AuthEvent, { type: "credentials" }>;
+type Grant = Extract<AuthEvent, { type: "grant" }>;
 type Change = Extract<AuthEvent, { type: "auth" }>;
 
 /** A login whose proposal is in flight. */
@@ -86,7 +89,21 @@ export class AuthService implements AuthListener {
   authEvent(event: AuthEvent): void {
     if (event.type === "credentials")
       this.#verifyLogin(event).catch((error: unknown) => this.#fail(event.callId, error));
+    else if (event.type === "grant") this.#proposeGrant(event);
     else this.#onAuthChanged(event);
+  }
+
+  /** Proposes a grant, and any revoke that it needs. They share a batch, so that no write comes between them. */
+  #proposeGrant(grant: Grant): void {
+    const { requests } = this.#server.core;
+    const caller = grant.caller ?? requests.callers.own;
+    if (grant.needsRevoke) {
+      const { name, perm } = decodeAuthRoleGrantPermissionRequest(grant.request);
+      const revoke = encodeAuthRoleRevokePermissionRequest({ role: name, ...perm });
+      const error = requests.propose(RequestField.AuthRoleRevokePermission, revoke, 0, revoke.length, 0, caller);
+      if (error !== null) return this.#fail(grant.callId, error);
+    }
+    this.#propose(RequestField.AuthRoleGrantPermission, grant.request, grant.callId, caller);
   }
 
   /** Hashes the password, passes the base64-encoded hash to `encode`, and proposes the resulting request. */

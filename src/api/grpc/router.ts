@@ -196,8 +196,7 @@ export class Router {
       "/etcdserverpb.Auth/RoleList": () => this.#linearizableCall(AuthRoleListRequestDescriptor),
       "/etcdserverpb.Auth/RoleDelete": () =>
         this.#proposeCall(AuthRoleDeleteRequestDescriptor, RequestField.AuthRoleDelete),
-      "/etcdserverpb.Auth/RoleGrantPermission": () =>
-        this.#proposeCall(AuthRoleGrantPermissionRequestDescriptor, RequestField.AuthRoleGrantPermission),
+      "/etcdserverpb.Auth/RoleGrantPermission": () => this.#linearizableCall(AuthRoleGrantPermissionRequestDescriptor),
       "/etcdserverpb.Auth/RoleRevokePermission": () =>
         this.#proposeCall(AuthRoleRevokePermissionRequestDescriptor, RequestField.AuthRoleRevokePermission),
       "/etcdserverpb.Watch/Watch": () => this.#watch(),

@@ -2,6 +2,7 @@
  * Responds to queries about users and roles from this member's applied auth store. For a login, it posts the password
  * hash to the main thread, which verifies the password.
  */
+import { copyOf } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
 import {
   type EtcdErrorClass,
@@ -15,6 +16,7 @@ import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js
 import {
   decodeAuthenticateRequest,
   decodeAuthRoleGetRequest,
+  decodeAuthRoleGrantPermissionRequest,
   decodeAuthUserGetRequest,
   encodeAuthRoleGetResponse,
   encodeAuthRoleListResponse,
@@ -58,6 +60,14 @@ export class AuthResponder {
       query === "authenticate" ? this.#logIn(callId, bytes, start, end) : this.#resultOf(query, bytes, start, end);
     if (result instanceof Uint8Array) this.#reply(callId, result);
     else if (result !== null) replies.status(callId, result.code, result.message);
+  }
+
+  /** Tells the main thread how to propose the grant in `bytes[start, end)`. It is authorized when it is applied. */
+  planGrant(callId: number, caller: number, bytes: Uint8Array, start: number, end: number): void {
+    const { auth, post } = this.#options;
+    const request = copyOf(bytes, start, end);
+    const needsRevoke = auth.needsRevoke(decodeAuthRoleGrantPermissionRequest(request));
+    post({ type: "grant", callId, caller, request, needsRevoke });
   }
 
   #resultOf(query: Exclude<AuthQuery, "authenticate">, bytes: Uint8Array, start: number, end: number): QueryResult {

@@ -249,6 +249,17 @@ export type FromApply =
       readonly hash: Uint8Array;
       readonly revision: number;
     }
+  /** A grant of a permission for the main thread to propose. */
+  | {
+      readonly type: "grant";
+      readonly callId: number;
+      /** The caller number, or null if the grant has already been authorized. */
+      readonly caller: number | null;
+      /** The encoded AuthRoleGrantPermissionRequest. */
+      readonly request: Uint8Array;
+      /** Whether a revoke of the same range must precede the grant. */
+      readonly needsRevoke: boolean;
+    }
   /** Result of the permission query identified by `token`. */
   | { readonly type: "permission"; readonly token: number; readonly rejection: Rejection | null }
   /**

@@ -401,6 +401,23 @@ test("sends the responses of a large batch in parts, each once and in order", as
   );
 });
 
+test("a grant that has become ambiguous since it was proposed is repeated before its call ends", async () => {
+  const harness = await Harness.open();
+  const apply = (request: InternalRaftRequestInit, callId = 0): unknown =>
+    harness.applyEntries([encodeInternalRaftRequest({ ...request, header: { ID: 1n } })], [callId]);
+  const grant = (permType: number, end: number): InternalRaftRequestInit => ({
+    authRoleGrantPermission: { name: "app", perm: { permType, key: Uint8Array.of(1), rangeEnd: Uint8Array.of(end) } },
+  });
+  apply({ authRoleAdd: { name: "app" } });
+  for (let end = 2; end < 15; end++) apply(grant(2, end));
+  assert.deepEqual(apply(grant(0, 2), 9), []);
+  const events = harness.events.filter((event) => "callId" in event && event.callId === 9);
+  assert.deepEqual(
+    events.map((event) => event.type === "grant" && event.needsRevoke),
+    [true],
+  );
+});
+
 test("names that are not valid UTF-8, from etcd before 3.7, stay distinct and keep their bytes", async () => {
   const harness = await Harness.open();
   const apply = (request: InternalRaftRequestInit, on = harness): void => {

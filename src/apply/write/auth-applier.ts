@@ -83,9 +83,18 @@ export class AuthApplier {
       return request;
     };
     if (field === RequestField.Authenticate) return this.#logIn(index, read, callId);
-    const rejection = this.#options.authorizer.checkAdmin() ?? this.#change(index, field, read);
-    if (rejection === null) this.#postResult(callId, { invalidatedUser: invalidatedUserOf(field, read) });
-    return rejection;
+    const { auth, authorizer, post } = this.#options;
+    // A concurrent change can make a grant ambiguous after it was checked. Its call then waits for a second attempt.
+    const mustRepeat =
+      callId !== noCall &&
+      field === RequestField.AuthRoleGrantPermission &&
+      auth.isAmbiguous(read(newAuthRoleGrantPermissionRequest(), mergeAuthRoleGrantPermissionRequest));
+    const rejection = authorizer.checkAdmin() ?? this.#change(index, field, read);
+    if (rejection !== null) return rejection;
+    this.#postResult(mustRepeat ? noCall : callId, { invalidatedUser: invalidatedUserOf(field, read) });
+    if (mustRepeat)
+      post({ type: "grant", callId, caller: null, request: copyOf(bytes, start, end), needsRevoke: true });
+    return null;
   }
 
   #change(index: number, field: number, read: ReadRequest): EtcdErrorClass | null {

@@ -259,14 +259,16 @@ export const PermissionDescriptor: Described = /* @__PURE__ */ describeMessage("
 export interface Role {
   name: Uint8Array;
   keyPermission: Permission[];
+  unorderedKeys: Uint8Array[];
 }
 export interface RoleInit {
   name?: Uint8Array | undefined;
   keyPermission?: readonly PermissionInit[] | undefined;
+  unorderedKeys?: readonly Uint8Array[] | undefined;
 }
 
 export function newRole(): Role {
-  return { name: wire.emptyBytes, keyPermission: [] };
+  return { name: wire.emptyBytes, keyPermission: [], unorderedKeys: [] };
 }
 
 export function mergeRole(m: Role, r: wire.WireReader, end: number): void {
@@ -283,6 +285,10 @@ export function mergeRole(m: Role, r: wire.WireReader, end: number): void {
         mergePermission(value, r, stop);
         r.leave();
         m.keyPermission.push(value);
+        break;
+      }
+      case 400002: {
+        m.unorderedKeys.push(r.bytes(end));
         break;
       }
       default:
@@ -306,6 +312,10 @@ export function sizeRole(m: RoleInit): number {
     for (const value of m.keyPermission) {
       size += 1 + wire.sizeDelimited(sizePermission(value));
     }
+  if (m.unorderedKeys)
+    for (const value of m.unorderedKeys) {
+      size += 3 + wire.sizeDelimited(value.length);
+    }
   return size;
 }
 export function writeRole(m: RoleInit, bytes: Uint8Array, at: number): number {
@@ -319,6 +329,11 @@ export function writeRole(m: RoleInit, bytes: Uint8Array, at: number): number {
       at = wire.writeVarint(sizePermission(value), bytes, at);
       at = writePermission(value, bytes, at);
     }
+  if (m.unorderedKeys)
+    for (const value of m.unorderedKeys) {
+      at = wire.writeVarint(400002, bytes, at);
+      at = wire.writeBytes(value, bytes, at);
+    }
   return at;
 }
 export function encodeRole(m: RoleInit): Uint8Array {
@@ -330,4 +345,5 @@ export function encodeRole(m: RoleInit): Uint8Array {
 export const RoleDescriptor: Described = /* @__PURE__ */ describeMessage("authpb.Role", () => [
   [1, "name", "bytes"],
   [2, "keyPermission", "message", { repeated: true, of: () => PermissionDescriptor }],
+  [50000, "unordered_keys", "bytes", { repeated: true }],
 ]);

@@ -45,7 +45,7 @@ const heldBytesMax = bufferBytes(64 << 20);
 
 /** Notified of auth changes and logins after the core has processed them. */
 export interface AuthListener {
-  authEvent(event: Extract<ApplyEvent, { type: "auth" | "credentials" }>): void;
+  authEvent(event: Extract<ApplyEvent, { type: "auth" | "credentials" | "grant" }>): void;
 }
 
 export class MemberCore implements RaftListener {
@@ -458,6 +458,7 @@ export class MemberCore implements RaftListener {
         break;
       case "auth":
       case "credentials":
+      case "grant":
         if (event.type === "auth") {
           this.requests.callers.state = event.auth;
           this.#dependencies.stateChanged();

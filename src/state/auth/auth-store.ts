@@ -1,6 +1,7 @@
 /**
  * The replicated auth state: users, roles, and whether authentication is enabled. It is stored in etcd's buckets, byte
- * for byte as etcd does. Changes increment the auth revision, by which outdated tokens are recognized.
+ * for byte as etcd does, except for large roles (grants.ts). Changes increment the auth revision, by which outdated
+ * tokens are recognized.
  *
  * Thread: apply. Invariant: a method's writes and result depend only on the store and the request. Each mutating method
  * returns the error class if it rejects the request, or null.
@@ -40,7 +41,7 @@ import {
   type User as StoredUser,
 } from "../../proto/index.js";
 import { Bucket, nameBytesMax, type Backend, type SmallBucket } from "../../storage/backend/index.js";
-import { applyGrant, hasRange } from "./grants.js";
+import { applyGrant, hasRange, isAmbiguous, needsRevoke, withPermissions } from "./grants.js";
 import { bytesOfName, nameFromBytes } from "./names.js";
 import { Rights } from "./rights.js";
 
@@ -56,6 +57,7 @@ const narrowingWarnings = {
   ignored: "narrowing a permission had no effect; revoke the range, then grant it",
   applied: "narrowing a permission may have no effect on other members; revoke the range, then grant it",
 } as const;
+const ambiguousGrantError = "members may now disagree on a permission, and diverge; revoke the range, then grant it";
 
 /** A user, with the names of its roles as strings. */
 interface User extends Omit<StoredUser, "roles"> {
@@ -295,7 +297,7 @@ export class AuthStore {
     if (name === "") return ErrRoleEmpty;
     if (isNameTooLong(name)) return ErrNameTooLong;
     if (this.#roles.has(name)) return ErrRoleAlreadyExists;
-    this.#putRole({ name: bytesOfName(name), keyPermission: [] });
+    this.#putRole({ name: bytesOfName(name), keyPermission: [], unorderedKeys: [] });
     this.#bumpRevision();
     this.#logger.info("created a role", { "role-name": name });
     return null;
@@ -316,13 +318,25 @@ export class AuthStore {
     return null;
   }
 
+  /** Returns whether the grant must be proposed after a revoke of its range; see grants.ts. */
+  needsRevoke({ name, perm }: AuthRoleGrantPermissionRequest): boolean {
+    const role = this.#roles.get(name);
+    return role !== undefined && perm !== undefined && isGrantable(perm) && needsRevoke(role, perm);
+  }
+
+  /** Returns whether applying the grant now can leave members with different access. */
+  isAmbiguous({ name, perm }: AuthRoleGrantPermissionRequest): boolean {
+    const role = this.#roles.get(name);
+    return role !== undefined && perm !== undefined && isAmbiguous(role, perm);
+  }
+
   grantPermission({ name, perm }: AuthRoleGrantPermissionRequest): EtcdErrorClass | null {
     if (perm === undefined) return ErrPermissionNotGiven;
     if (!isGrantable(perm)) return ErrInvalidAuthManagement;
     const role = this.#roles.get(name);
     if (role === undefined) return ErrRoleNotFound;
     const { permissions, narrowing } = applyGrant(role.keyPermission, copyOfPermission(perm));
-    this.#putRole({ ...role, keyPermission: permissions });
+    this.#putRole(withPermissions(role, permissions));
     this.#bumpRevision();
     const range = { key: textOf(perm.key), "range-end": textOf(perm.rangeEnd) };
     this.#logger.info("granted/updated a permission to a user", {
@@ -330,7 +344,8 @@ export class AuthStore {
       "permission-name": ["READ", "WRITE", "READWRITE"][perm.permType] ?? "",
       ...range,
     });
-    if (narrowing !== null) this.#logger.warn(narrowingWarnings[narrowing], { "role-name": name, ...range });
+    if (isAmbiguous(role, perm)) this.#logger.error(ambiguousGrantError, { "role-name": name, ...range });
+    else if (narrowing !== null) this.#logger.warn(narrowingWarnings[narrowing], { "role-name": name, ...range });
     return null;
   }
 
@@ -339,7 +354,7 @@ export class AuthStore {
     if (role === undefined) return ErrRoleNotFound;
     const keyPermission = role.keyPermission.filter((perm) => !hasRange(perm, key, rangeEnd));
     if (keyPermission.length === role.keyPermission.length) return ErrPermissionNotGranted;
-    this.#putRole({ ...role, keyPermission });
+    this.#putRole(withPermissions(role, keyPermission));
     this.#bumpRevision();
     this.#logger.info("revoked a permission on range", {
       "role-name": name,

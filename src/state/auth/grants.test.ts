@@ -95,3 +95,34 @@ test("the store warns of a narrowing grant on a shared key, and says if it had n
     ],
   ]);
 });
+
+test("a peer that reorders large roles keeps the same access, also after they shrink and the store is reloaded", () => {
+  const prng = new SeededPrng(1);
+  const ranges = "abcdefg".split("").flatMap((key) => [key, `${key} x`]);
+  const accessOf = (list: readonly Permission[]): Set<string> =>
+    new Set(
+      list.flatMap(({ permType, key, rangeEnd }) =>
+        types[permType]!.split("").map((type) => `${type} ${key[0]} ${rangeEnd[0]}`),
+      ),
+    );
+  for (let round = 0; round < 40; round++) {
+    const backend = new MemoryBackend();
+    new AuthStore(backend, silentLogger).addRole("app");
+    let peer: Permission[] = [];
+    for (let step = 0; step < 200; step++) {
+      const auth = new AuthStore(backend, { ...silentLogger, error: (message) => assert.fail(message) });
+      const perm = entry(`${types[prng.below(3)]} ${ranges[prng.below(ranges.length)]}`);
+      const isRevoke = prng.below(3) === 0;
+      if (isRevoke || auth.needsRevoke({ name: "app", perm })) {
+        auth.revokePermission({ role: "app", ...perm });
+        peer = peer.filter((each) => !hasRange(each, perm.key, perm.rangeEnd));
+      }
+      if (isRevoke) continue;
+      auth.grantPermission({ name: "app", perm });
+      const first = peer.findIndex(({ key }) => key[0] === perm.key[0]);
+      if (first >= 0 && hasRange(peer[first]!, perm.key, perm.rangeEnd)) peer[first] = perm;
+      else if (peer.push(perm) > 12) peer.reverse();
+      assert.deepEqual(accessOf(auth.permissionsOf("app")!), accessOf(peer), `round ${round}, step ${step}`);
+    }
+  }
+});

@@ -2,10 +2,13 @@
  * How a grant changes a role's list of permissions. Pure.
  *
  * The list is sorted by key, and may hold a range several times. A grant replaces only the first entry with its key, so
- * the order of entries with equal keys decides whether a grant can withdraw access. docs/security.md describes the
- * consequences.
+ * the order of entries with equal keys decides whether a grant can withdraw access.
+ *
+ * etcd reorders such entries in a large role. Their key is then called unordered: members may hold its entries in
+ * different orders and numbers, until all of them are revoked. They still agree on the access, as long as no grant
+ * narrows it. See docs/internals/limits.md.
  */
-import { type Permission, PermissionType } from "../../proto/index.js";
+import { type Permission, PermissionType, type Role } from "../../proto/index.js";
 
 /** Maximum size of a role in which etcd keeps entries with equal keys in the order of their grants. */
 const orderedEntriesMax = 12;
@@ -22,6 +25,39 @@ function exceeds(entry: Permission, granted: Permission): boolean {
     hasRange(entry, granted.key, granted.rangeEnd) &&
     [PermissionType.READ, PermissionType.WRITE].some((type) => allows(entry, type) && !allows(granted, type))
   );
+}
+
+const idOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
+
+function unorderedKeysOf({ keyPermission, unorderedKeys }: Role): Set<string> {
+  // With one unordered key, the role may be larger on a peer than it is here.
+  if (keyPermission.length <= orderedEntriesMax && unorderedKeys.length === 0) return new Set();
+  const recorded = new Set(unorderedKeys.map(idOf));
+  const ids = keyPermission.map(({ key }) => idOf(key));
+  return new Set(ids.filter((id, i) => id === ids[i - 1] || recorded.has(id)));
+}
+
+/** Returns the role with other permissions. It records the unordered keys only if those no longer reveal them all. */
+export function withPermissions(role: Role, keyPermission: Permission[]): Role {
+  const plain = { name: role.name, keyPermission, unorderedKeys: [] };
+  const present = new Set(keyPermission.map(({ key }) => idOf(key)));
+  const remaining = [...unorderedKeysOf(role)].filter((id) => present.has(id));
+  const revealed = unorderedKeysOf(plain);
+  if (remaining.every((id) => revealed.has(id))) return plain;
+  return { ...plain, unorderedKeys: remaining.map((id) => Buffer.from(id, "latin1")) };
+}
+
+/**
+ * Returns whether a grant must follow a revoke of its range, to have the same effect on every member. The range's
+ * current access is not considered, because another grant can widen it before this one is applied.
+ */
+export function needsRevoke(role: Role, granted: Permission): boolean {
+  return granted.permType !== PermissionType.READWRITE && unorderedKeysOf(role).has(idOf(granted.key));
+}
+
+/** Returns whether applying a grant to the role can leave members with different access. */
+export function isAmbiguous(role: Role, granted: Permission): boolean {
+  return role.keyPermission.some((entry) => exceeds(entry, granted)) && needsRevoke(role, granted);
 }
 
 interface GrantResult {

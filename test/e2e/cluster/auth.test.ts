@@ -115,6 +115,39 @@ etcdTest("a mixed cluster authorizes consistently, and its members stay identica
   }
 });
 
+etcdTest(
+  "a grant narrows a large role on etcd members too, and is reported if etcd proposed it",
+  async (t, { etcd }) => {
+    const cluster = await Cluster.start([[etcd], ourCommand()], stableLeaderFlags);
+    t.after(() => cluster.stop());
+    const [theirs, ours] = cluster.members as [ClusterMember, ClusterMember];
+    const long = { key: base64("m"), range_end: base64("o") };
+    const grant = (at: ClusterMember, name: string, permType: number, range: JsonObject): Promise<unknown> =>
+      at.call("Auth/RoleGrantPermission", { name, perm: { permType, ...range } });
+    for (const role of ["large", "shrunk", "reported"]) {
+      await ours.callWithRetry("Auth/RoleAdd", { name: role });
+      await grant(ours, role, 2, long);
+      // The 13th entry makes etcd swap the two that start at "m".
+      for (const key of ["m", ...Array.from({ length: 10 }, (_, i) => `z${i}`), "y"])
+        await grant(ours, role, 0, { key: base64(key) });
+    }
+    await ours.call("Auth/RoleRevokePermission", { role: "shrunk", key: base64("y") });
+    for (const role of ["large", "shrunk"]) {
+      await grant(ours, role, 0, long);
+      for (const member of cluster.members) {
+        const entries = (await member.call("Auth/RoleGet", { role }))["perm"] as JsonObject[];
+        assert.deepEqual(
+          entries.filter((entry) => "range_end" in entry),
+          [long],
+          `${role} on ${member.name}`,
+        );
+      }
+    }
+    await grant(theirs, "reported", 0, long);
+    assert.match(await ours.member!.waitForLog("members may now disagree"), /"role-name":"reported"/);
+  },
+);
+
 test("a member enforces the auth state from a received snapshot, also after --force-new-cluster", async (t) => {
   const ours = ourCommand();
   const flags = ["--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=5", ...stableLeaderFlags];
