@@ -17,7 +17,7 @@ import type { EtcdServer } from "../../server/index.js";
 import type { CallAuthorizer } from "./call-authorizer.js";
 import type { CallContext } from "./call-context.js";
 import type { Throttle } from "./call-throttle.js";
-import { mayBypassNoSpace, mayBypassPermissions } from "./older-releases.js";
+import { hasBackwardRange, mayBypassNoSpace, mayBypassPermissions } from "./older-releases.js";
 import { KvValidator } from "./validate-kv.js";
 import { hasPut, isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
 import type { WriteQueue } from "./write-queue.js";
@@ -100,7 +100,7 @@ export class KvHandlers {
     const { space, clusterVersion } = this.#server.core;
     const needsCheck =
       (space.hasNoSpaceAlarm && mayBypassNoSpace(txn)) ||
-      (this.#authorizer.isEnabled && mayBypassPermissions(txn, clusterVersion));
+      (this.#authorizer.isEnabled && (mayBypassPermissions(txn, clusterVersion) || hasBackwardRange(txn)));
     if (!needsCheck) return this.#call.propose(RequestField.Txn);
     const addsData = hasPut(txn);
     this.#authorizer.checkTxn((denial) => {

@@ -6,6 +6,7 @@
  * Thread: main.
  */
 import { AlarmAction, type AlarmRequest, AlarmType, type RequestOp, type TxnRequest } from "../../proto/index.js";
+import { isBackward } from "../../state/auth/index.js";
 import { hasPut } from "./validate-txn.js";
 
 const someOp = (txn: TxnRequest, matches: (op: RequestOp) => boolean): boolean =>
@@ -22,6 +23,20 @@ export function mayBypassPermissions(txn: TxnRequest, clusterVersion: string | n
 function hasNewerPermissionCheck({ request }: RequestOp): boolean {
   if (request?.case === "requestPut") return request.value.prevKv || request.value.lease !== 0n;
   return request?.case === "requestTxn";
+}
+
+/** Returns whether the transaction names a range whose authorization can depend on the order of a role's entries. */
+export function hasBackwardRange(txn: TxnRequest): boolean {
+  // The loop also visits the nested transactions that it appends. Recursion could overflow the stack.
+  const txns = [txn];
+  for (const { compare, success, failure } of txns) {
+    if (compare.some(isBackward)) return true;
+    for (const { request } of success.concat(failure)) {
+      if (request?.case === "requestTxn") txns.push(request.value);
+      else if (request !== undefined && request.case !== "requestPut" && isBackward(request.value)) return true;
+    }
+  }
+  return false;
 }
 
 /** Returns whether a member may apply the transaction despite NOSPACE, as releases before 3.5.33, 3.6.14 and 3.7.1 do. */

@@ -40,7 +40,7 @@ export class Permissions {
     const { authorizer, fatal } = this.#options;
     const { operand: permission, number: token, idLow: low, idHigh: high } = call;
     if (permission === Permission.Txn) {
-      this.#postResult(token, authorizer.checkTxn(bytes, call.tailStart, call.tailEnd));
+      this.#postResult(token, authorizer.checkTxnToPropose(bytes, call.tailStart, call.tailEnd));
       return true;
     }
     const rejection =

@@ -97,6 +97,8 @@ export class Authorizer {
    * re-encoded, merged as Go's parser would merge it, before it is checked.
    */
   #needsMerge = false;
+  /** True while `checkTxnToPropose` runs. */
+  #isProposing = false;
   // The current caller and its permissions.
   #identity = anonymousIdentity;
   #rights: Rights | undefined;
@@ -269,6 +271,16 @@ export class Authorizer {
     return leases.everyKey(low, high, rights, mayWrite) ? null : ErrPermissionDenied;
   }
 
+  /** Checks a transaction that is not in the Raft log yet. It also denies a range that another member might deny. */
+  checkTxnToPropose(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
+    this.#isProposing = true;
+    try {
+      return this.checkTxn(bytes, start, end);
+    } finally {
+      this.#isProposing = false;
+    }
+  }
+
   /** Checks a read-only transaction. As in etcd, it requires a valid token even if it names no key. */
   checkReadonlyTxn(bytes: Uint8Array, start: number, end: number): EtcdErrorClass | null {
     const isOld = this.isEnabled && this.#rejection === ErrAuthOldRevision;
@@ -322,6 +334,11 @@ export class Authorizer {
 
   #checkSpan(access: Access, { bytes, keyStart, keyEnd, endStart, endEnd }: KeySpan): EtcdErrorClass | null {
     if (!this.isEnabled || this.#rejection !== null) return this.isEnabled ? this.#rejection : null;
+    const isAmbiguous =
+      this.#isProposing &&
+      this.#rights!.dependsOnOrder(access, bytes.subarray(keyStart, keyEnd), bytes.subarray(endStart, endEnd)) &&
+      this.#auth.hasUnorderedRole(this.#identity.user);
+    if (isAmbiguous) return ErrPermissionDenied;
     return this.#rights!.allows(access, bytes, keyStart, keyEnd, endStart, endEnd) ? null : ErrPermissionDenied;
   }
 

@@ -41,7 +41,7 @@ import {
   type User as StoredUser,
 } from "../../proto/index.js";
 import { Bucket, nameBytesMax, type Backend, type SmallBucket } from "../../storage/backend/index.js";
-import { applyGrant, hasRange, isAmbiguous, needsRevoke, withPermissions } from "./grants.js";
+import { applyGrant, hasRange, isAmbiguous, needsRevoke, unorderedKeysOf, withPermissions } from "./grants.js";
 import { bytesOfName, nameFromBytes } from "./names.js";
 import { Rights } from "./rights.js";
 
@@ -173,6 +173,12 @@ export class AuthStore {
   /** Returns a role's permissions, or undefined if the role does not exist. */
   permissionsOf(role: string): readonly Permission[] | undefined {
     return role === rootName && this.#roles.has(role) ? [rootPermission] : this.#roles.get(role)?.keyPermission;
+  }
+
+  /** Returns whether members may hold the permissions of one of the user's roles in different orders. */
+  hasUnorderedRole(user: string): boolean {
+    const roles = this.#users.get(user)?.roles.flatMap((name) => this.#roles.get(name) ?? []) ?? [];
+    return roles.some((role) => unorderedKeysOf(role).size > 0);
   }
 
   set extensions(extensions: RoleExtensions) {

@@ -27,6 +27,11 @@ function isBefore(a: KeyRange, b: KeyRange): boolean {
   return (Buffer.compare(a.start, b.start) || compareEnds(a.end, b.end)) < 0;
 }
 
+/** Returns whether the tree's shape can matter. The search is pruned wrongly only at a range between the two bounds. */
+export function dependsOnOrder(ranges: readonly KeyRange[], start: Uint8Array, end: Uint8Array): boolean {
+  return ranges.some((range) => Buffer.compare(range.start, end) >= 0 && compareEnds(range.end, start) <= 0);
+}
+
 export class BackwardRanges {
   #root: Node | null = null;
 

@@ -29,7 +29,7 @@ function exceeds(entry: Permission, granted: Permission): boolean {
 
 const idOf = (key: Uint8Array): string => Buffer.from(key).toString("latin1");
 
-function unorderedKeysOf({ keyPermission, unorderedKeys }: Role): Set<string> {
+export function unorderedKeysOf({ keyPermission, unorderedKeys }: Role): Set<string> {
   // With one unordered key, the role may be larger on a peer than it is here.
   if (keyPermission.length <= orderedEntriesMax && unorderedKeys.length === 0) return new Set();
   const recorded = new Set(unorderedKeys.map(idOf));

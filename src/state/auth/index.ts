@@ -9,7 +9,7 @@
  *   auth.rightsOf("alice")?.allows(Access.Read, bytes, start, end, endStart, endEnd);
  */
 export { AuthStore, isNameTooLong, passwordBytesMax, type RoleExtensions } from "./auth-store.js";
-export { Access, type Rights } from "./rights.js";
+export { Access, isBackward, type Rights } from "./rights.js";
 export { JwtTokens } from "./jwt-tokens.js";
 export { bytesOfName, nameFromBytes, NameReader } from "./names.js";
 export { openTokens } from "./open-tokens.js";

@@ -1,7 +1,7 @@
 /** A user's effective key permissions: the merged ranges of all of the user's roles. */
 import { compareBytes, isOpenEnd } from "../../platform/base/index.js";
 import { type Permission, PermissionType } from "../../proto/index.js";
-import { BackwardRanges } from "./backward-ranges.js";
+import { BackwardRanges, dependsOnOrder } from "./backward-ranges.js";
 import { type KeyRange, RangeSet } from "./range-set.js";
 
 /** The kind of access requested for a key or range. */
@@ -15,6 +15,11 @@ function rangeOf({ key, rangeEnd }: Permission): KeyRange {
     return { start: key, end: next };
   }
   return { start: key, end: isOpenEnd(rangeEnd) ? null : rangeEnd };
+}
+
+/** Returns whether a request's range ends before it starts. */
+export function isBackward({ key, rangeEnd }: Pick<Permission, "key" | "rangeEnd">): boolean {
+  return rangeEnd.length > 0 && !isOpenEnd(rangeEnd) && Buffer.compare(rangeEnd, key) < 0;
 }
 
 /** The ranges on which one kind of access is granted. */
@@ -31,6 +36,10 @@ class GrantedRanges {
 
   intersect(range: KeyRange): KeyRange[] {
     return this.#merged.intersect(range);
+  }
+
+  dependsOnOrder(key: Uint8Array, rangeEnd: Uint8Array): boolean {
+    return isBackward({ key, rangeEnd }) && dependsOnOrder(this.#ranges, key, rangeEnd);
   }
 
   covers(bytes: Uint8Array, start: number, end: number, endStart: number, endEnd: number): boolean {
@@ -57,6 +66,11 @@ export class Rights {
     this.isRoot = isRoot;
     this.#read = new GrantedRanges(allowing(PermissionType.READ));
     this.#write = new GrantedRanges(allowing(PermissionType.WRITE));
+  }
+
+  /** Returns whether the result of `allows` for this range can depend on the order of the permissions. */
+  dependsOnOrder(access: Access, key: Uint8Array, rangeEnd: Uint8Array): boolean {
+    return !this.isRoot && (access === Access.Read ? this.#read : this.#write).dependsOnOrder(key, rangeEnd);
   }
 
   /** Returns the parts of `range` that may be read, in order. */

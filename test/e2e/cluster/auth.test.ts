@@ -191,3 +191,28 @@ test("a member enforces the auth state from a received snapshot, also after --fo
   await late.launch(ours, "", "new", ["--force-new-cluster"]).ready();
   await assertEnforced();
 });
+
+test("a transaction is denied if its authorization depends on the order of a large role", async (t) => {
+  const cluster = await Cluster.start([ourCommand()], ["--bcrypt-cost=4"]);
+  t.after(() => cluster.stop());
+  const { clientPort } = await cluster.leader();
+  const range = (key: string, end = ""): JsonObject => ({ key: base64(key), range_end: base64(end) });
+  for (const [name, size] of Object.entries({ root: 0, small: 12, large: 13 })) {
+    await callAt(clientPort, "Auth/UserAdd", { name, password: "one" });
+    await callAt(clientPort, "Auth/RoleAdd", { name });
+    await callAt(clientPort, "Auth/UserGrantRole", { user: name, role: name });
+    for (let i = 0; i < size; i++) {
+      const perm = { permType: 2, ...(i === 0 ? range("b") : range("c", `z${i}`)) };
+      await callAt(clientPort, "Auth/RoleGrantPermission", { name, perm });
+    }
+  }
+  await callAt(clientPort, "Auth/AuthEnable", {});
+  const deleteBackTo = async (name: string, end: string): Promise<unknown> => {
+    const { token } = await callAt(clientPort, "Auth/Authenticate", { name, password: "one" });
+    const success = [{ request_txn: { success: [{ request_delete_range: range("m", end) }] } }];
+    return callAt(clientPort, "KV/Txn", { success }, { token: String(token) });
+  };
+  await deleteBackTo("small", "a");
+  await deleteBackTo("large", "d");
+  await assert.rejects(deleteBackTo("large", "a"), /permission denied/);
+});
