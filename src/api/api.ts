@@ -4,7 +4,6 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { join } from "node:path";
-import type { Duplex } from "node:stream";
 import {
   AlarmBoard,
   bufferBytes,
@@ -40,6 +39,7 @@ import {
 } from "./http/index.js";
 import { listenConfig, type TlsFiles } from "../platform/tls/index.js";
 import { boundUrls, edgeListeners, sharesPort } from "./listeners.js";
+import { OfflineSwitch } from "./offline-switch.js";
 import { RequestLog } from "./request-stats.js";
 import { CallTracer, exporterSettings, SpanExporter } from "./tracing/index.js";
 
@@ -71,8 +71,6 @@ export interface Api {
   serve(server: EtcdServer): Promise<void>;
   /** Resumes dispatching calls after backpressure. */
   wake(): void;
-  /** Serves the calls that a peer forwards on `connection`. */
-  serveForwarded(connection: Duplex): void;
   /** Shared memory of the `AlarmBoard`, which the apply thread writes and /health reads. */
   readonly alarmBoard: SharedArrayBuffer;
   /** Called when the leader, the membership, the alarms or the cluster version has changed. */
@@ -113,6 +111,7 @@ class ClientApi implements Api {
   readonly #logger: Logger;
   readonly #requestLog: RequestLog;
   readonly #edge: Edge;
+  readonly #offline: OfflineSwitch;
   /**
    * Unix sockets to which the edge forwards HTTP: for the client listeners, for the metrics-only listeners, and for
    * health probes that precede the HTTP thread.
@@ -120,8 +119,6 @@ class ClientApi implements Api {
   readonly #sockets: Readonly<Record<"clients" | "metrics" | "probes", EdgeSocket>>;
   readonly #gateway = new Mailbox(gatewayMailboxBytes);
   readonly alarmBoard = new AlarmBoard().memory;
-  /** Peers' connections for forwarded calls that wait for backpressure to end. */
-  readonly #pausedConnections = new Set<Duplex>();
   #processMetrics: ProcessMetrics | null = null;
   #dispatcher: Dispatcher | null = null;
   #server: EtcdServer | null = null;
@@ -186,6 +183,7 @@ class ClientApi implements Api {
       () => this.#dispatcher?.wake(),
     );
     this.#edge.setHandshakeDelay(startingHandshakeDelayMs);
+    this.#offline = new OfflineSwitch(this.#edge, logger);
     this.#auditLog = this.#isAudited ? new AuditLog(config, logger) : null;
     tls?.onChange((material) => this.#edge.setTls(listenConfig(tls.settings, material)));
   }
@@ -302,22 +300,10 @@ class ClientApi implements Api {
 
   wake(): void {
     this.#dispatcher?.wake();
-    for (const connection of this.#pausedConnections) connection.resume();
-    this.#pausedConnections.clear();
-  }
-
-  serveForwarded(connection: Duplex): void {
-    const dispatcher = this.#dispatcher;
-    if (dispatcher === null || this.#isClosing) return void connection.destroy();
-    this.#startHttp().serveForwarded(connection);
-    // As the edge does for clients, stop reading while calls are not dispatched.
-    connection.on("data", () => {
-      if (dispatcher.isPaused) this.#pausedConnections.add(connection.pause());
-    });
-    connection.once("close", () => this.#pausedConnections.delete(connection));
   }
 
   stateChanged(): void {
+    this.#offline.set(this.#server?.core.withdrawal.isOffline === true);
     this.#dispatcher?.stateChanged();
     if (this.#server !== null && this.#isReady) this.#http?.setState(stateOf(this.#server), this.#dispatcher !== null);
   }

@@ -203,7 +203,6 @@ class Member {
       alarmBoard: api.alarmBoard,
       verifies: process.env["ETCD_VERIFY"] === "all",
       unblocked: () => api.wake(),
-      serveForwarded: (connection) => api.serveForwarded(connection),
       stateChanged: () => api.stateChanged(),
       removed: () => void this.#handleRemoval(),
     });

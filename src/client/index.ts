@@ -16,10 +16,8 @@
 export { copyDatabase } from "./database-copy.js";
 export {
   DeadlineError,
-  framed,
   isStaleToken,
   isTooLarge,
-  MessageReader,
   SnapshotDigest,
   snapshotDigestBytes,
   wasUnsent,

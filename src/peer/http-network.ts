@@ -2,14 +2,12 @@
  * The production `PeerNetwork`. It speaks etcd's rafthttp protocol, so etcd-ts and etcd members can form one cluster.
  * It reaches each peer by its peer URLs, and delivers incoming messages to the attached member.
  */
-import type { Duplex } from "node:stream";
 import type { Logger } from "../platform/base/index.js";
 import { memberIdText, type Member } from "../state/membership/index.js";
 import type { Registry } from "../platform/metrics/index.js";
 import { PeerSockets, type WalHandle } from "../platform/native/index.js";
 import type { Acknowledgment, Message } from "../raft/index.js";
 import type { TlsFiles } from "../platform/tls/index.js";
-import { CallConnections } from "./call-connections.js";
 import { CallerCheck } from "./caller-check.js";
 import { OwnRequests } from "./caller-proof.js";
 import { PeerMetrics } from "./metrics.js";
@@ -65,7 +63,6 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   readonly #dialer: PeerDialer;
   readonly #agent: PeerAgent;
   readonly #ownRequests = new OwnRequests();
-  readonly #callConnections = new CallConnections();
   readonly #sockets = new PeerSockets(() => this.#deliver());
   readonly #keepAliveTimer: NodeJS.Timeout;
   readonly #peers = new Map<bigint, RemotePeer>();
@@ -96,7 +93,6 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
       tls: this.#tls,
       ownRequests: this.#ownRequests,
       callers,
-      callConnections: this.#callConnections,
       sockets: this.#sockets,
     });
     this.#keepAliveTimer = setInterval(() => {
@@ -198,10 +194,6 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     return fetchStore(peerURLs, { ...this.#rpcOptions, headers });
   }
 
-  connectForCalls({ peerURLs }: Member): Promise<Duplex | null> {
-    return this.#callConnections.open(peerURLs, this.#rpcOptions);
-  }
-
   requireTenants(isRequired: boolean): void {
     this.requiresTenants = isRequired;
     if (this.#local !== null) this.#local.requiresTenants = isRequired;
@@ -233,7 +225,6 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     this.#peers.clear();
     clearInterval(this.#keepAliveTimer);
     this.#agent.destroy();
-    this.#callConnections.close();
     await this.#server.close();
     this.#tls.close();
     this.#sockets.close();

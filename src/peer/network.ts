@@ -2,7 +2,6 @@
  * The only interface between a member and its network. Both sides run on the main thread. Every `done` callback is
  * called at most once, except that of a lease RPC, and never synchronously.
  */
-import type { Duplex } from "node:stream";
 import type { WalHandle } from "../platform/native/index.js";
 import type { Member } from "../state/membership/index.js";
 import type { Acknowledgment, Message, SnapshotMessage } from "../raft/index.js";
@@ -51,11 +50,6 @@ export interface PeerNetwork {
    */
   fetchStore(from: Member, localId: bigint): Promise<SnapshotBytes | null>;
   /**
-   * Opens a connection on which this member can forward its clients' calls. Resolves with null if the peer does not
-   * accept it, as etcd members never do.
-   */
-  connectForCalls(to: Member): Promise<Duplex | null>;
-  /**
    * Sets whether to reject peers, such as etcd members, that do not support tenant settings (etcd-ts's quotas and rate
    * limits).
    */
@@ -102,8 +96,6 @@ export interface PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly guard?: PeerGuard | undefined;
-  /** Takes over a connection that a member has opened with `connectForCalls`. */
-  readonly serveForwarded?: ((connection: Duplex) => void) | undefined;
   /** Handles Raft messages, other than MsgSnap, that arrived together. */
   receive(messages: readonly Message[]): void;
   /**

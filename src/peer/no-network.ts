@@ -45,10 +45,6 @@ export class NoNetwork implements PeerNetwork {
     queueMicrotask(() => done(null));
   }
 
-  connectForCalls(): Promise<null> {
-    return Promise.resolve(null);
-  }
-
   fetchStore(): Promise<null> {
     return Promise.resolve(null);
   }

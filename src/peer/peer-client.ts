@@ -84,7 +84,7 @@ export function identityHeaders(local: LocalMember): OutgoingHttpHeaders {
 }
 
 export interface PeerRequest {
-  readonly method: "GET" | "POST" | "CONNECT";
+  readonly method: "GET" | "POST";
   readonly path: string;
   readonly headers?: OutgoingHttpHeaders;
   readonly agent?: Agent;

@@ -11,7 +11,6 @@ import type { PeerSockets } from "../platform/native/index.js";
 import { compareMajorMinor, memberIdText, parseVersion, serverVersionText } from "../state/membership/index.js";
 import { ProtoError } from "../proto/index.js";
 import type { Message } from "../raft/index.js";
-import type { CallConnections } from "./call-connections.js";
 import type { CallerCheck } from "./caller-check.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { decodeMessage } from "./message-codec.js";
@@ -98,7 +97,6 @@ interface PeerServerOptions {
   readonly tls: PeerTls;
   readonly ownRequests: OwnRequests;
   readonly callers: CallerCheck;
-  readonly callConnections: CallConnections;
   readonly sockets: PeerSockets;
 }
 
@@ -127,10 +125,6 @@ export class PeerServer {
       else if (this.#founder !== null && pathOf(request) === founderPath)
         respond(httpResponse, founderResponse(this.#founder), this.#founder);
       else this.#handleWhenAttached(request, httpResponse);
-    });
-    server.on("connect", (request, socket) => {
-      const { callConnections, callers, idleTimeoutMs } = this.#options;
-      void callConnections.accept(request, socket, { member: this.#member, callers, idleTimeoutMs });
     });
     server.keepAliveTimeout = this.#options.idleTimeoutMs;
     this.#servers.push(server);

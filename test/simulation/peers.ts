@@ -165,10 +165,6 @@ export class SimulatedPeers implements PeerNetwork {
   }
 
   /** Never needed, because simulated members do not repair a corrupt backend. */
-  connectForCalls(): Promise<null> {
-    return Promise.resolve(null);
-  }
-
   fetchStore(): Promise<null> {
     return Promise.resolve(null);
   }

@@ -173,6 +173,18 @@ impl EdgeHandle {
         self.edge.set_handshake_delay(microseconds(milliseconds));
     }
 
+    /// Closes the listeners and connections of clients, but not those for metrics.
+    #[napi]
+    pub fn go_offline(&self) {
+        self.edge.go_offline();
+    }
+
+    /// Opens the listeners that `go_offline` has closed.
+    #[napi]
+    pub fn go_online(&self) -> Result<()> {
+        self.edge.go_online().map_err(listen_error)
+    }
+
     /// Replaces the certificates and TLS options. If they are invalid, throws and keeps the previous ones.
     #[napi]
     pub fn set_tls(&self, tls: NativeTlsConfig) -> Result<()> {

@@ -59,9 +59,8 @@ export class Connections {
    * Returns the user for a call without a token, or "" if there is none. The certificate of a call that came through a
    * gateway identifies the gateway and not its client, so it is ignored.
    */
-  userOf(record: CallBatchReader): string {
-    if ((record.flags & CallFlag.Forwarded) !== 0) return textOf(record.metadata(MetadataTag.CommonName));
-    return (record.flags & CallFlag.Gateway) !== 0 ? "" : this.of(record.connectionId).commonName;
+  userOf({ connectionId, flags }: Pick<CallBatchReader, "connectionId" | "flags">): string {
+    return (flags & CallFlag.Gateway) !== 0 ? "" : this.of(connectionId).commonName;
   }
 }
 

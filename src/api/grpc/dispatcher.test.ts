@@ -46,7 +46,7 @@ class Harness {
     isLeader: true,
     space: { isOutOfSpace: () => false },
     keyIndex: { rejects: () => false },
-    withdrawal: { mayForward: false },
+    withdrawal: { isOffline: false },
     requests: {
       blocked: false,
       callers: { isAuthOn: false },

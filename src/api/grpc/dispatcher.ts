@@ -3,8 +3,7 @@
  *
  *   tracing (call-observer.ts) → admission (admission.ts) → authentication (call-authorizer.ts) → handler (router.ts)
  *
- * A member that applies no entries has a peer serve the call instead (call-forwarder.ts). If it cannot, or is drained,
- * it asks the client to make its next calls elsewhere (redirector.ts).
+ * A member that is out of service also asks the client to make its next calls elsewhere (redirector.ts).
  *
  * Key-value handlers also apply rate limits (call-throttle.ts). A stage that cannot decide yet holds the call
  * (held-calls.ts). A call resumed after waiting for its token or rate limit passes the checks again, because the member's
@@ -16,14 +15,13 @@
 import { bufferBytes, type Logger } from "../../platform/base/index.js";
 import type { Metric, Value } from "../../platform/metrics/index.js";
 import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js";
-import { ErrDiverged, ErrTooManyRequests } from "../../proto/errors/index.js";
+import { ErrDiverged, ErrTooManyRequests, ErrWithdrawn } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
 import { LoadAccounts } from "../load/load-accounts.js";
 import { isRejectedAsLearner, isServedWhileDiverged, admissionError } from "./admission.js";
 import { CallAuthorizer } from "./call-authorizer.js";
 import { CallContext } from "./call-context.js";
-import { CallForwarder } from "./call-forwarder.js";
 import { CallObserver, type CallObserverOptions } from "./call-observer.js";
 import { CallThrottle, type Throttle, unthrottled } from "./call-throttle.js";
 import { Connections, logRejectedClient } from "./connections.js";
@@ -80,7 +78,6 @@ export class Dispatcher {
   readonly #handedOver: HandedOverCalls;
   readonly #router: Router;
   readonly #redirector: Redirector;
-  readonly #forwarder: CallForwarder;
   /** Null with --load-accounting=false. */
   readonly #load: LoadAccounts | null;
   #isWakeScheduled = false;
@@ -90,7 +87,7 @@ export class Dispatcher {
     const { noteUser, stopsOnDefragment, logger } = options;
     const call = new CallContext(server);
     const held = this.#held;
-    const writes = new WriteQueue(core.requests);
+    const writes = new WriteQueue(core.requests, core.space);
     const connections = this.#connections;
     const identities = new Identities({ callers: core.requests.callers, tokens, connections, noteUser });
     const handedOver = new HandedOverCalls(options.handOver);
@@ -132,13 +129,6 @@ export class Dispatcher {
       logger,
     });
     this.#redirector = new Redirector(server, source, this.#router);
-    const resume = (calls: readonly HeldCall[]): void => this.#resume(calls, () => this.#receiveCall());
-    this.#forwarder = new CallForwarder({ server, connections, held, resume, logger });
-  }
-
-  /** Whether there is no memory for more waiting calls. */
-  get isPaused(): boolean {
-    return this.#server.core.requests.isSaturated || this.#writes.isFull;
   }
 
   /** Called when the edge has records, or when the server can accept calls again after backpressure. */
@@ -176,8 +166,8 @@ export class Dispatcher {
 
   /** Returns false if there was no batch, or if there is no memory for more waiting calls. */
   #dispatchBatch(): boolean {
-    const { leases } = this.#server.core;
-    if (this.isPaused) {
+    const { requests, leases } = this.#server.core;
+    if (requests.isSaturated || this.#writes.isFull) {
       leases.unreadCalls.paused(queuedBytesMax + this.#connections.count * connectionBytesMax);
       return false;
     }
@@ -197,9 +187,10 @@ export class Dispatcher {
     const { record } = this.#call;
     if (record.kind === CallKind.Sample) return this.#load?.sampled(record);
     if (!this.#held.isEmpty && this.#held.enqueueIfHeld(record)) return this.#enforceHeldLimit();
-    if (record.kind === CallKind.Call) return this.#receiveCall();
-    if (this.#forwarder.deliver(record)) return;
     switch (record.kind) {
+      case CallKind.Call:
+        this.#redirector.started(record);
+        return this.#startCall(this.#throttle);
       case CallKind.Message:
         if (this.#authorizer.identifyOrHold(this.#deliverAfterTokenWait)) this.#router.deliver();
         return;
@@ -220,14 +211,6 @@ export class Dispatcher {
       default:
         return this.#router.deliver();
     }
-  }
-
-  #receiveCall(): void {
-    const { record } = this.#call;
-    // The audit log needs the user of a forwarded call too.
-    if (this.#forwarder.start(record)) return this.#authorizer.identify();
-    this.#redirector.started(record);
-    this.#startCall(this.#throttle);
   }
 
   #startCall(throttle: Throttle): void {
@@ -252,6 +235,11 @@ export class Dispatcher {
     this.#observer.started(record);
     // As in etcd, the server's own health-check reads are allowed on a learner.
     const isInternal = (record.flags & CallFlag.Root) !== 0;
+    // The clients have been disconnected. A canceled lock call must not delete the key that its retry needs elsewhere.
+    if (core.withdrawal.isOffline && !isInternal) {
+      this.#call.fail(new ErrWithdrawn());
+      return false;
+    }
     const isUnsupportedOnLearner = !isInternal && isRejectedAsLearner(core, record);
     const isWithheld = core.isDiverged && !isInternal && !isServedWhileDiverged(core, record);
     const error = isWithheld ? new ErrDiverged() : admissionError(core, record.flags, isUnsupportedOnLearner);

@@ -44,14 +44,13 @@ export class HandedOverCalls {
     this.#calls.set(id, size);
     this.#bytes += size;
     const message = copyOf(bytes, messageStart, messageEnd);
-    const flags = (record.flags & (CallFlag.Gateway | CallFlag.Forwarded)) | (serverStreams ? 0 : CallFlag.Waiter);
+    const flags = (record.flags & CallFlag.Gateway) | (serverStreams ? 0 : CallFlag.Waiter);
     const call: ConcurrencyCall = {
       id,
       method,
       flags,
       connectionId,
       token: record.metadata(MetadataTag.Token),
-      commonName: record.metadata(MetadataTag.CommonName),
       message,
     };
     this.#post({ kind: "call", call }, message.buffer);

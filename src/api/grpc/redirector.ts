@@ -21,6 +21,8 @@ const handshakeDelayMs = {
   /** This is below etcdctl's dial timeout, so that an operator can still inspect the member. */
   withdrawn: 1000,
   stale: 1000,
+  /** The listeners are closed. */
+  offline: 0,
 } as const;
 
 interface Edge {
@@ -54,7 +56,7 @@ export class Redirector {
     this.#endWatchesTimer = null;
   }
 
-  /** Must be called for each new call that is not forwarded, before anything responds to it. */
+  /** Must be called for each new call, before anything responds to it. */
   started(record: CallBatchReader): void {
     if (this.#delayMs === 0 || record.callId >= gatewayCallBit) return;
     if (this.#server.core.isDiverged || !isServedWhileWithdrawn(record)) this.#server.replies.goAway(record.callId);
@@ -66,8 +68,7 @@ export class Redirector {
    */
   #keepEndingWatches(): void {
     if (this.#endWatchesTimer !== null) return;
-    // A full disk can last for hours, and a waiter that misses its turn blocks all later ones.
-    const end = (): void => this.#router.endWatches(this.#server.core.withdrawal.reason === "disk-full");
+    const end = (): void => this.#router.endWatches();
     this.#endWatchesTimer = setInterval(end, requestTimeoutMs(this.#server.config)).unref();
     end();
   }

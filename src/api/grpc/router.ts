@@ -267,12 +267,12 @@ export class Router {
 
   /**
    * Ends the open watches so that their clients resume them elsewhere. The watches of waiting lock and campaign calls
-   * continue unless `includesWaiters`, because those calls fail if no peer takes them over.
+   * continue, because clients do not repeat those calls by themselves.
    */
-  endWatches(includesWaiters: boolean): void {
+  endWatches(): void {
     const { core, replies, config } = this.#server;
     const watches = [...this.#streams].filter(
-      ([, { method, flags }]) => method === watchMethod && (includesWaiters || (flags & CallFlag.Waiter) === 0),
+      ([, { method, flags }]) => method === watchMethod && (flags & CallFlag.Waiter) === 0,
     );
     for (const [callId] of watches) if (callId < gatewayCallBit) replies.goAway(callId);
     replies.flush();

@@ -21,14 +21,16 @@ const overtakingBytesMax = 256 << 10;
 
 export class WriteQueue {
   readonly #requests: { readonly blocked: boolean };
+  readonly #space: { readonly holdsWrites: boolean };
   /** The records of the waiting calls by call ID, oldest first. */
   readonly #records = new Map<number, Uint8Array>();
   #bytes = 0;
   #overtakingBytes = 0;
   #isReleasing = false;
 
-  constructor(requests: { readonly blocked: boolean }) {
+  constructor(requests: { readonly blocked: boolean }, space: { readonly holdsWrites: boolean }) {
     this.#requests = requests;
+    this.#space = space;
   }
 
   get isEmpty(): boolean {
@@ -40,7 +42,8 @@ export class WriteQueue {
 
   /** Returns true if the write in the current record may be proposed now. Otherwise queues it. */
   admit({ callId, bytes, recordStart, recordEnd }: CallBatchReader): boolean {
-    if (this.#isReleasing || (this.isEmpty && !this.#requests.blocked)) {
+    const isItsTurn = this.#isReleasing || (this.isEmpty && !this.#requests.blocked);
+    if (isItsTurn && !this.#space.holdsWrites) {
       this.#overtakingBytes = 0;
       return true;
     }
@@ -57,7 +60,7 @@ export class WriteQueue {
   /** Passes the records of waiting writes to `dispatch`, until backpressure applies again. */
   release(dispatch: (record: Uint8Array) => void): void {
     for (const [callId, record] of this.#records) {
-      if (this.#requests.blocked) return;
+      if (this.#requests.blocked || this.#space.holdsWrites) return;
       this.remove(callId);
       this.#isReleasing = true;
       dispatch(record);

@@ -128,12 +128,9 @@ export class ConcurrencyCalls {
     this.#end(id, undefined);
   }
 
-  #clientOf({ flags, token, commonName, connectionId }: ConcurrencyCall, signal: AbortSignal): MemberClient {
+  #clientOf({ flags, token, connectionId }: ConcurrencyCall, signal: AbortSignal): MemberClient {
     const { client, messageBytesMax } = this.#options;
-    const metadata = [
-      ...(token === undefined ? [] : [{ tag: MetadataTag.Token, value: token }]),
-      ...(commonName === undefined ? [] : [{ tag: MetadataTag.CommonName, value: commonName }]),
-    ];
+    const metadata = token === undefined ? [] : [{ tag: MetadataTag.Token, value: token }];
     return new MemberClient(client, {
       methods: this.#methods,
       caller: { flags, metadata, connectionId },

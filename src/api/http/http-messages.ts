@@ -2,7 +2,6 @@
  * Messages that the main thread and the HTTP worker exchange over their MessagePort: infrequent control messages, and
  * lock and election calls. All other calls, and all replies, go through the addon.
  */
-import type { MessagePort } from "node:worker_threads";
 import type { LogFields, ProfileRequest } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ProbeResult } from "./health-checks.js";
@@ -56,12 +55,10 @@ export interface ConcurrencyCall {
   readonly id: number;
   /** Method index. */
   readonly method: number;
-  /** The flags of the calls that serve it. */
+  /** Either `CallFlag.Gateway` or 0. */
   readonly flags: number;
   readonly connectionId: number;
   readonly token: Uint8Array | undefined;
-  /** Set only for a forwarded call. */
-  readonly commonName?: Uint8Array | undefined;
   readonly message: Uint8Array;
 }
 
@@ -79,11 +76,6 @@ export type ToHttpWorker =
   | { readonly kind: "probed"; readonly result: ProbeResult }
   /** The response to a "metrics", "vars", "profiles" or "read" request. */
   | { readonly kind: "texts"; readonly id: number; readonly texts: readonly string[] }
-  /**
-   * The port for one peer's forwarded calls. The worker receives each `CallEvent`, sends framed events, and receives
-   * the size of each of those once it is written.
-   */
-  | { readonly kind: "forwardedCalls"; readonly port: MessagePort }
   | { readonly kind: "close" };
 
 export type FromHttpWorker =

@@ -18,7 +18,6 @@ import { CallClient, type Submit } from "./call-client.js";
 import { ConcurrencyCalls } from "./concurrency-calls.js";
 import { EdgeChannels } from "./edge-channels.js";
 import { methodNotAllowed, type Handler, type HttpRequest, type HttpResponse } from "./exchange.js";
-import { ForwardedCalls } from "./forwarded-calls.js";
 import { Gateway, jsonGrowthMax } from "./gateway.js";
 import { GatewayCounter } from "./gateway-counts.js";
 import type { HealthChecksOptions } from "./health-checks.js";
@@ -59,7 +58,6 @@ export class HttpService {
   readonly #metricsServer: HttpServer | null;
   readonly #channels: EdgeChannels;
   readonly #counter: GatewayCounter;
-  readonly #unsent = new UnsentBytes({ ...unsentBytesDefaults, report: setGatewayUnsentBytes });
   /** Callbacks of the pending requests to the main thread, by request ID. */
   readonly #pendingRequests = new Map<number, (texts: readonly string[]) => void>();
   #lastRequestId = 0;
@@ -97,7 +95,7 @@ export class HttpService {
       logger,
       messageBytesMax,
       bodyBytesMax: jsonGrowthMax * messageBytesMax,
-      unsent: this.#unsent,
+      unsent: new UnsentBytes({ ...unsentBytesDefaults, report: setGatewayUnsentBytes }),
     };
     const handlers = this.#probes(logger);
     this.#server = new HttpServer({ ...shared, handlers: this.#router(handlers, logger) });
@@ -150,9 +148,6 @@ export class HttpService {
         break;
       case "writableCall":
         this.#concurrency.writable(message.id);
-        break;
-      case "forwardedCalls":
-        new ForwardedCalls(message.port, this.client, this.#unsent, this.#data.messageBytesMax).serve();
         break;
       case "close":
         this.stop();

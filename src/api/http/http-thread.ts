@@ -7,10 +7,8 @@
  * or exit in a way that runs no cleanup.
  * Thread: main.
  */
-import type { Duplex } from "node:stream";
-import { MessageChannel, type Transferable, type Worker } from "node:worker_threads";
-import { copyOf, startThread, type Logger, type ProfileRequest } from "../../platform/base/index.js";
-import { readEvents } from "../call-events.js";
+import type { Transferable, Worker } from "node:worker_threads";
+import { startThread, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ProbeResult } from "./health-checks.js";
 import type { ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
@@ -118,19 +116,6 @@ export class HttpThread {
   /** Hands over a call or one of its later events. Ownership of `transfer` passes to the worker. */
   handOver(message: ConcurrencyMessage, transfer?: ArrayBuffer): void {
     this.#post(message, transfer === undefined ? [] : [transfer]);
-  }
-
-  /** Has the worker serve the calls that a peer forwards on `connection`. */
-  serveForwarded(connection: Duplex): void {
-    const { port1: port, port2 } = new MessageChannel();
-    this.#post({ kind: "forwardedCalls", port: port2 }, [port2]);
-    // Posting a view would copy its whole buffer.
-    readEvents(connection, ({ message, token, user, ...event }) =>
-      port.postMessage({ ...event, message: copyOf(message), token: copyOf(token), user: copyOf(user) }),
-    );
-    port.on("message", (bytes: Uint8Array) => connection.write(bytes, () => port.postMessage(bytes.length)));
-    port.once("close", () => connection.destroy());
-    connection.once("close", () => port.close());
   }
 
   /** Closes the listeners and all connections, and waits for the thread to exit. */

@@ -1,5 +1,5 @@
 /** One call's place in the queue of a lock or election. Unlike the client library, it does not retry failed requests. */
-import { ErrContextCanceled, ErrFutureRevision, ErrWithdrawn, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { ErrContextCanceled, ErrFutureRevision, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { EventType, type ResponseHeader } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { deleteIfCreatedAt, deleteIfWaiting, type KeyRange } from "./requests.js";
@@ -17,11 +17,6 @@ export class WatchEndedError extends EtcdError {
 /** Returns the lease that a request names. For 0, it grants one, which is not kept alive. */
 export async function resolveLease(client: ConcurrencyClient, lease: bigint): Promise<bigint> {
   return lease === 0n ? (await client.grantLease({ TTL: defaultLeaseSeconds })).ID : lease;
-}
-
-/** A member that has ended a watch forwards the next read and watch to a peer. */
-function ignoreWithdrawal(error: unknown): void {
-  if (!(error instanceof ErrWithdrawn)) throw error;
 }
 
 export class Contender {
@@ -51,7 +46,7 @@ export class Contender {
         if (this.#client.isCanceled) throw new ErrContextCanceled();
         return await this.#client.txn(request, { isRepeatable: true });
       },
-      untilDeleted: (key, revision) => this.#untilDeleted(key, revision).catch(ignoreWithdrawal),
+      untilDeleted: (key, revision) => this.#untilDeleted(key, revision),
     });
     if (outcome !== "acquired") throw new ErrLost();
     return header;

@@ -1,5 +1,5 @@
 /** Implements the v3lockpb.Lock service. */
-import { ErrMutexSessionExpired } from "../../proto/errors/index.js";
+import { ErrMutexSessionExpired, ErrWithdrawn } from "../../proto/errors/index.js";
 import { rangesOf } from "../../proto/index.js";
 import type { LockRequest, LockResponseInit, UnlockRequest, UnlockResponseInit } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
@@ -19,7 +19,8 @@ export async function lock(client: ConcurrencyClient, request: LockRequest): Pro
   try {
     return { header: await contender.untilFirst(ErrMutexSessionExpired), key };
   } catch (error) {
-    if (!(error instanceof ErrMutexSessionExpired)) await contender.abandon();
+    // After a withdrawal the caller retries on another member, and a late deletion would release the lock it gets there.
+    if (!(error instanceof ErrWithdrawn || error instanceof ErrMutexSessionExpired)) await contender.abandon();
     throw error;
   }
 }

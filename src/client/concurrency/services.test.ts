@@ -295,16 +295,11 @@ for (const [title, call] of Object.entries(calls)) {
     assert.equal(store.transactions, 3);
   });
 
-  test(`${title} keeps waiting if a stale member ends its watch`, async () => {
+  test(`${title} keeps its key if the member withdraws`, async () => {
     const store = storeWith("a/1");
-    const waiting = call(store);
-    await settle();
     store.endWatch(new ErrWithdrawn());
-    await settle();
-    assert.deepEqual(store.watched, ["a/1"]);
-    store.delete("a/1");
-    await waiting;
-    assert.deepEqual(store.keys, ["a/7"]);
+    await assert.rejects(call(store), ErrWithdrawn);
+    assert.deepEqual(store.keys, ["a/1", "a/7"]);
   });
 
   test(`${title} fails if its watch ends, and ${isLock ? "deletes" : "keeps"} its key`, async () => {

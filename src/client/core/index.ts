@@ -25,7 +25,7 @@ export {
   isUnavailable,
   wasUnsent,
 } from "./failures.js";
-export { framed, MessageReader } from "./grpc-messages.js";
+export { framed } from "./grpc-messages.js";
 export { GrpcStream } from "./grpc-stream.js";
 export { Connection } from "./http2/connection.js";
 export { encodeHeaders } from "./http2/hpack.js";

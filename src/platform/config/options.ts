@@ -376,7 +376,7 @@ export const options = {
   "auto-withdraw": boolean({
     section: "clustering",
     default: true,
-    help: "If this member cannot serve requests but the rest of the cluster can, fail its readiness check, and forward its calls or move its clients to the other members. (etcd-ts extension)",
+    help: "If this member cannot serve requests but the rest of the cluster can, fail its readiness check, and move its clients to the other members. (etcd-ts extension)",
   }),
   "withdraw-when-isolated": boolean({
     section: "clustering",

@@ -76,8 +76,6 @@ export const CallFlag = {
   Traced: 16,
   /** The call is made on behalf of a Lock or Campaign call. Never set by the edge. */
   Waiter: 32,
-  /** A peer has forwarded the call, whose own metadata may have `CommonName`. Never set by the edge. */
-  Forwarded: 64,
 } as const;
 
 /** Tags of a record's metadata. */

@@ -147,6 +147,8 @@ interface EdgeHandle {
   clientVersions(): ClientVersionCount[];
   setSlowAfter(milliseconds: number): void;
   setHandshakeDelay(milliseconds: number): void;
+  goOffline(): void;
+  goOnline(): void;
   setTls(tls: NativeTlsConfig): void;
   close(graceMs: number): Promise<void>;
 }
@@ -262,6 +264,20 @@ export class Edge {
    */
   setHandshakeDelay(milliseconds: number): void {
     this.#native.setHandshakeDelay(milliseconds);
+  }
+
+  /** Closes the listeners and connections of clients at once. The metrics listeners keep serving. */
+  goOffline(): void {
+    this.#native.goOffline();
+  }
+
+  /** Opens the listeners that `goOffline` has closed. Throws EdgeListenError, and can then be called again. */
+  goOnline(): void {
+    try {
+      this.#native.goOnline();
+    } catch (error) {
+      throw listenError(error);
+    }
   }
 
   /** Sets the TLS configuration for future handshakes. If it is invalid, throws and keeps the previous one. */

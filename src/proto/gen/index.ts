@@ -152,19 +152,6 @@ export {
   encodeSnapFile,
 } from "./files.js";
 export {
-  CallEventKind,
-  CallEventKindDescriptor,
-  type CallEvent,
-  type CallEventInit,
-  CallEventDescriptor,
-  newCallEvent,
-  mergeCallEvent,
-  decodeCallEvent,
-  sizeCallEvent,
-  writeCallEvent,
-  encodeCallEvent,
-} from "./forwarding.js";
-export {
   ServingStatus,
   ServingStatusDescriptor,
   type HealthCheckRequest,

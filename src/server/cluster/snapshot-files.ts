@@ -186,10 +186,11 @@ function fits({ freeBytes, volumeBytes }: VolumeSpace, fileBytes: number, builtB
 function noSpaceError({ freeBytes, volumeBytes }: VolumeSpace, bytes: number): SnapshotFileError {
   const { floorBytes, headroomBytes } = volumeShares(volumeBytes);
   const neededMebibytes = Math.ceil((bytes + headroomBytes + floorBytes) / 2 ** 20) + 1;
-  return new SnapshotFileError(
+  const error = new SnapshotFileError(
     `not enough disk space to install the snapshot: ${neededMebibytes} MiB must be free, ` +
       `but only ${Math.floor(freeBytes / 2 ** 20)} MiB are`,
   );
+  return Object.assign(error, { code: "ENOSPC" });
 }
 
 /** Writes and syncs a file that must not exist yet. Returns its size. */

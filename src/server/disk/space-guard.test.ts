@@ -29,7 +29,11 @@ class Harness {
   /** The alarms that the apply thread has written to the alarm board. */
   active: number[] = [noSpace, corrupt];
   readonly disk = new FakeDisk(2 ** 30);
-  readonly withdrawal = { hasQuorumWithSpace: false as boolean | null };
+  readonly withdrawal = { isQuorumFull: true as boolean | null };
+  readonly raft = { leader: 2n, isLeader: false };
+  nowMs = 0;
+  unblocked = 0;
+  dropped = 0;
   readonly view = { isServingLearner: false };
   readonly guard: SpaceGuard;
   /** Calls that failed with an error. */
@@ -54,6 +58,10 @@ class Harness {
         disk: this.disk.space,
         view: this.view,
         withdrawal: this.withdrawal,
+        raft: this.raft,
+        symptoms: { droppedForSpace: () => void this.dropped++ },
+        nowMs: () => this.nowMs,
+        unblocked: () => void this.unblocked++,
         requests: { proposals: { heldBytes: 0 } },
       },
       publisher,
@@ -167,19 +175,33 @@ test("on a full disk, rejects requests that need space even before the alarm is 
   assert.equal(harness.exceeds(RequestField.Put, put(1)), false);
 });
 
-test("a low disk raises the alarm only while no quorum has space", async () => {
-  const { guard, disk, withdrawal, diskStates } = new Harness("0", 0);
+test("a low disk raises the alarm only while no quorum has space, and holds writes until that is known", async () => {
+  const harness = new Harness("0", 0);
+  const { guard, disk, withdrawal, diskStates } = harness;
   await disk.leave(10 << 20);
-  const stateAfter = (change: typeof withdrawal): boolean[] => {
-    Object.assign(withdrawal, change);
+  const stateAfter = (isQuorumFull: boolean | null): string => {
+    withdrawal.isQuorumFull = isQuorumFull;
     guard.tick();
-    return [diskStates.at(-1)!.low, !guard.admits(raftMessage("append"))];
+    assert.ok(guard.admits(raftMessage("append")));
+    const writes = harness.exceeds(RequestField.Put, put(1)) ? "rejected" : guard.holdsWrites ? "held" : "accepted";
+    return diskStates.at(-1)!.low ? `${writes} with an alarm` : writes;
   };
-  assert.deepEqual(stateAfter({ hasQuorumWithSpace: null }), [false, false]);
-  assert.deepEqual(stateAfter({ hasQuorumWithSpace: true }), [false, true]);
-  assert.deepEqual(stateAfter({ hasQuorumWithSpace: false }), [true, false]);
-  assert.deepEqual(stateAfter({ hasQuorumWithSpace: true }), [false, true]);
-  assert.ok(diskStates.at(-1)!.isRaised, "it clears the alarm although it has not seen it applied");
+  assert.deepEqual([null, false, true].map(stateAfter), ["held", "accepted", "rejected with an alarm"]);
+  assert.equal(harness.unblocked, 1);
+  harness.raft.isLeader = true;
+  assert.deepEqual([stateAfter(false), guard.admits(raftMessage("proposal"))], ["held", false]);
+  harness.nowMs += 3500;
+  assert.deepEqual([stateAfter(false), harness.unblocked], ["rejected", 2], "a leader that cannot hand over");
+});
+
+test("a member without space for the leader's entries clears an alarm that it has not seen applied", async () => {
+  const harness = new Harness("0", 0);
+  await harness.disk.leave(0);
+  assert.deepEqual([harness.guard.admits(raftMessage("append")), harness.dropped], [false, 1]);
+  await harness.disk.leave(0);
+  harness.withdrawal.isQuorumFull = false;
+  harness.guard.tick();
+  assert.deepEqual(harness.diskStates.at(-1), { low: false, isRaised: true, isOverQuota: false });
 });
 
 test("a serving learner over its quota rejects its own clients' writes at once, and raises no alarm", () => {

@@ -1,8 +1,11 @@
 /**
  * Checks that there is space for a write before it is proposed: against --quota-backend-bytes (which the apply thread
  * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm, which stops
- * all writes in the cluster. But a member with a low disk raises no alarm if a quorum has space without it. It then stores
- * no entries until it has space again, and rejects those of its clients' writes that it cannot forward.
+ * all writes in the cluster.
+ *
+ * A low disk raises the alarm only if no quorum has space. Otherwise the member follows the cluster until it has no space
+ * for an entry, and then goes offline (withdrawal/health.ts).
+ *
  * A serving learner raises no alarm for its quota either. It only rejects its own clients' writes.
  *
  * Thread: main.
@@ -10,20 +13,24 @@
 import { Quota, requestCost, type ActiveAlarm } from "../../apply/index.js";
 import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType } from "../../proto/index.js";
-import type { Append, Proposal } from "../../raft/index.js";
+import { none, type Append, type Proposal } from "../../raft/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { Publisher } from "../cluster/publisher.js";
+import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Proposals } from "../requests/proposals.js";
+import type { Symptoms } from "../withdrawal/symptoms.js";
 import type { Withdrawal } from "../withdrawal/withdrawal.js";
 import type { DiskSpace } from "./disk-space.js";
 
 type Dependencies = Pick<
   MemberDependencies,
-  "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk"
+  "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk" | "unblocked"
 > & {
   readonly view: Pick<ClusterView, "isServingLearner">;
-  readonly withdrawal: Pick<Withdrawal, "hasQuorumWithSpace">;
+  readonly withdrawal: Pick<Withdrawal, "isQuorumFull">;
+  readonly symptoms: Pick<Symptoms, "droppedForSpace">;
+  readonly raft: Pick<RaftLoop, "leader" | "isLeader">;
   readonly requests: { readonly proposals: Pick<Proposals, "heldBytes"> };
 };
 
@@ -42,6 +49,8 @@ export class SpaceGuard {
   /** The value of `#needsAlarm` that was last acted on. */
   #neededAlarm = false;
   #blindClears = 0;
+  /** Since when writes have been held, or null if they are not. */
+  #holdingSinceMs: number | null = null;
   /** Calls that will be rejected as soon as the alarm is active, in order of deadline. */
   #pendingRejections: { readonly callId: number; readonly untilMs: number }[] = [];
 
@@ -71,10 +80,22 @@ export class SpaceGuard {
     return !this.#quota.allows(this.#dependencies.config.maxRequestBytes);
   }
 
-  /** Whether this member leaves it to the others to store the leader's entries and snapshots. */
-  get dropsEntries(): boolean {
-    // It must still apply the entry that clears its alarm.
-    return this.#isDispensable && !this.#isReportedRaised;
+  /**
+   * If true, requests that add data must wait until `unblocked` is called. They would use up the space that the alarm
+   * and the deletes may need. After half of the request timeout, they are rejected instead.
+   */
+  get holdsWrites(): boolean {
+    if (!this.#isUndecided) return false;
+    const now = this.#dependencies.nowMs();
+    return now - (this.#holdingSinceMs ??= now) < this.#timeoutMs / 2;
+  }
+
+  /** Whether the disk is low, and the member has yet to raise the alarm or to leave the writes to another leader. */
+  get #isUndecided(): boolean {
+    if (this.#disk?.isLow !== true) return false;
+    const { raft, withdrawal } = this.#dependencies;
+    const { isQuorumFull } = withdrawal;
+    return isQuorumFull === null || (!isQuorumFull && (raft.isLeader || raft.leader === none));
   }
 
   /** Returns whether the entries of a peer's append or proposal can be stored. If so, they are counted as in flight. */
@@ -82,20 +103,16 @@ export class SpaceGuard {
     if (this.#disk === undefined) return true;
     let bytes = 0;
     for (let i = 0; i < entries.length; i++) bytes += entries[i]!.bytes.length;
-    // A leader cannot leave an entry to the others.
-    const isAdmitted = !(kind === "append" && this.dropsEntries) && this.#disk.admitEntries(bytes);
-    this.#hasDropped ||= !isAdmitted && kind === "append";
-    return isAdmitted;
-  }
-
-  /** Whether the disk is low, and the cluster can do without this member. */
-  get #isDispensable(): boolean {
-    return this.#disk?.isLow === true && this.#dependencies.withdrawal.hasQuorumWithSpace === true;
+    if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(bytes);
+    if (this.#disk.admitEntries(bytes)) return true;
+    this.#hasDropped = true;
+    this.#dependencies.symptoms.droppedForSpace();
+    return false;
   }
 
   /** Whether the disk is low, and the cluster cannot do without this member. */
   get #needsAlarm(): boolean {
-    return this.#disk?.isLow === true && this.#dependencies.withdrawal.hasQuorumWithSpace === false;
+    return this.#disk?.isLow === true && this.#dependencies.withdrawal.isQuorumFull === true;
   }
 
   /** Called when a change to the alarms has been applied. */
@@ -111,8 +128,10 @@ export class SpaceGuard {
   tick(): void {
     this.#hasDropped &&= this.#disk?.isLow === true;
     if (this.#needsAlarm !== this.#neededAlarm) this.#updateDiskAlarm();
-    if (this.#pendingRejections.length > 0)
-      this.#rejectDueCalls(this.#isDispensable ? Infinity : this.#dependencies.nowMs());
+    if (this.#pendingRejections.length > 0) this.#rejectDueCalls(this.#dependencies.nowMs());
+    if (this.#holdingSinceMs === null || this.holdsWrites) return;
+    if (!this.#isUndecided) this.#holdingSinceMs = null;
+    this.#dependencies.unblocked();
   }
 
   /**
@@ -121,7 +140,7 @@ export class SpaceGuard {
    */
   rejectWithNoSpace(callId: number): void {
     const { nowMs, replies } = this.#dependencies;
-    if (!this.#mayRaise || this.dropsEntries) replies.error(callId, new ErrNoSpace());
+    if (!this.#mayRaise || this.#isUndecided) replies.error(callId, new ErrNoSpace());
     else this.#pendingRejections.push({ callId, untilMs: nowMs() + this.#timeoutMs });
   }
 
@@ -149,7 +168,8 @@ export class SpaceGuard {
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number, extraBytes = 0): boolean {
     const { heldBytes } = this.#dependencies.requests.proposals;
-    const isDiskLow = this.#disk?.admitWrite(end - start, heldBytes) === false;
+    const isAdmitted = this.#disk?.admitWrite(end - start, heldBytes) !== false;
+    const isDiskLow = !isAdmitted && (this.#needsAlarm || (this.#isUndecided && !this.holdsWrites));
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
     // `#updateDiskAlarm` proposes the alarm for a low disk.

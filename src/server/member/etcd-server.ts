@@ -4,12 +4,11 @@
  * Thread: main.
  */
 import { rmSync } from "node:fs";
-import type { Duplex } from "node:stream";
 import { AlarmBoard, SeededPrng, type Logger, type ProfileRequest } from "../../platform/base/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
 import { openTokens, type Tokens } from "../../state/auth/index.js";
 import { JobPool, Passwords, SnapshotClient } from "../../jobs/index.js";
-import { memberIdText, type Member } from "../../state/membership/index.js";
+import { memberIdText } from "../../state/membership/index.js";
 import { registry } from "../../platform/metrics/index.js";
 import { collectGarbage, createLoopTimer, releaseMemory } from "../../platform/native/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
@@ -222,7 +221,6 @@ export class EtcdServer {
         backsUp,
         removed,
         heartbeatReceived,
-        serveForwarded: dependencies.serveForwarded,
       }),
     );
     network.followWal(storage.wal.handle);
@@ -319,11 +317,6 @@ export class EtcdServer {
   }
   get walStats(): WalStats {
     return this.#storage.wal.stats();
-  }
-
-  /** See `PeerNetwork.connectForCalls`. */
-  connectForCalls(peer: Member): Promise<Duplex | null> {
-    return this.#network.connectForCalls(peer);
   }
 
   /** Returns the apply thread's metrics in text format. */

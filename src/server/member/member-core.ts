@@ -131,7 +131,12 @@ export class MemberCore implements RaftListener {
     this.symptoms = symptoms;
     this.withdrawal = withdrawal;
     this.priority = new LeaderPriority({ ...parts, node: raft.node, view, bids });
-    this.space = new SpaceGuard({ ...parts, view, withdrawal }, this.#publisher, parts.timeoutMs, ready.alarms);
+    this.space = new SpaceGuard(
+      { ...parts, view, withdrawal, symptoms },
+      this.#publisher,
+      parts.timeoutMs,
+      ready.alarms,
+    );
     this.#orphanedAlarms = new OrphanedAlarms({ ...parts, view, space: this.space }, ready.term);
     this.keyIndex = new KeyIndexGuard({
       progress: dependencies.apply.progress,

@@ -43,7 +43,6 @@ interface PeerServiceOptions {
   readonly backsUp?: boolean;
   /** Called after messages that end with a heartbeat have been processed. */
   readonly heartbeatReceived?: () => void;
-  readonly serveForwarded?: PeerHandler["serveForwarded"];
   /** Called when this member has been removed from its cluster. */
   readonly removed: () => void;
 }
@@ -52,7 +51,6 @@ export class PeerService implements PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly guard: PeerGuard | undefined;
-  readonly serveForwarded: PeerHandler["serveForwarded"];
   readonly #options: PeerServiceOptions;
   readonly #handlers: RpcHandlers = {
     version: (_request, done) => {
@@ -76,7 +74,6 @@ export class PeerService implements PeerHandler {
   constructor(options: PeerServiceOptions) {
     this.#options = options;
     this.guard = options.guard;
-    this.serveForwarded = options.serveForwarded;
     this.memberId = options.identity.memberId;
     this.clusterId = options.identity.clusterId;
   }
@@ -103,8 +100,12 @@ export class PeerService implements PeerHandler {
 
   async receiveSnapshot(message: SnapshotMessage, bytes: SnapshotBytes): Promise<void> {
     const { core, snapshots } = this.#options;
-    if (core.space.dropsEntries) throw new Error("the disk is nearly full");
-    await snapshots.keep(message, bytes);
+    try {
+      await snapshots.keep(message, bytes);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "ENOSPC") core.symptoms.droppedForSpace();
+      throw error;
+    }
     this.receive([message]);
     const { index } = message.snapshot;
     // A duplicate snapshot has the same file name as the first copy, which may still be needed.

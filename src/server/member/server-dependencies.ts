@@ -1,5 +1,4 @@
 /** What the process provides to an `EtcdServer`. */
-import type { Duplex } from "node:stream";
 import type { Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
@@ -29,8 +28,6 @@ export interface ServerDependencies {
   readonly leaseCheckpointMs?: number;
   /** Called when calls can be accepted again after `blocked` was true. */
   readonly unblocked: () => void;
-  /** Serves the calls that a peer forwards on a connection. Without it, such connections are refused. */
-  readonly serveForwarded?: (connection: Duplex) => void;
   /** Called when the leader, members, alarms or cluster version have changed. */
   readonly stateChanged: () => void;
   /** Called when the member has been removed from its cluster and should stop. */

@@ -1,7 +1,7 @@
 /** Tests the policy for a sick member as a table. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { forwards, nextHealth, type Health, type Observations } from "./health.js";
+import { nextHealth, type Health, type Observations } from "./health.js";
 
 const sound: Observations = {
   storage: null,
@@ -10,6 +10,7 @@ const sound: Observations = {
   cutOffFor: 0,
   laggingFor: 0,
   frozenFor: 0,
+  outOfSpaceFor: 0,
   peers: "working",
   peersWorkingFor: 60,
   isBypassed: false,
@@ -27,9 +28,10 @@ const table: readonly (readonly [Partial<Observations>, string, string?])[] = [
   [{}, "serving"],
   [stalled, "degraded wal-stalled"],
   [{ storage: "disk-full", storageFor: 60 }, "degraded disk-full"],
-  [{ storage: "disk-full", storageFor: 3, isBypassed: true }, "withdrawn disk-full"],
-  [{ storage: "disk-full", storageFor: 1, isBypassed: true, laggingFor: 1, frozenFor: 1 }, "stale disk-full"],
-  [{ storage: "disk-full", isBypassed: true, laggingFor: 1, frozenFor: 1, mayWithdraw: false }, "degraded disk-full"],
+  [{ storage: "disk-full", storageFor: 3, isBypassed: true }, "degraded disk-full"],
+  [{ storage: "disk-full", outOfSpaceFor: 0.1 }, "degraded disk-full"],
+  [{ storage: "disk-full", outOfSpaceFor: 0.2 }, "offline disk-full"],
+  [{ outOfSpaceFor: 1, peers: "silent", mayWithdraw: false, isDrained: true }, "offline disk-full"],
   [{ ...stalled, laggingFor: 0.5 }, "degraded wal-stalled"],
   [{ ...stalled, isOutOfMemory: true }, "degraded wal-stalled"],
   [{ ...stalled, isOutOfMemory: true, laggingFor: 0.1 }, "withdrawn wal-stalled"],
@@ -59,19 +61,15 @@ for (const [seen, fromServing, fromWithdrawn = fromServing] of table) {
   });
 }
 
-for (const [health, isDiskFull, expected] of [
-  [{ state: "serving" }, false, []],
-  [{ state: "serving" }, true, ["calls", "streams"]],
-  [{ state: "degraded", reason: "wal-stalled" }, false, []],
-  [{ state: "drained", reason: "drained" }, false, []],
-  [{ state: "withdrawn", reason: "wal-stalled" }, false, ["calls"]],
-  [{ state: "withdrawn", reason: "lagging" }, false, []],
-  [{ state: "stale", reason: "lagging" }, false, ["calls", "streams"]],
+for (const [seen, expected] of [
+  [{}, "serving"],
+  [{ outOfSpaceFor: 0.1 }, "offline disk-full"],
+  [{ laggingFor: 1 }, "offline disk-full"],
+  [{ cutOffFor: 1, peers: "silent" }, "offline disk-full"],
+  [{ storage: "disk-full", isBypassed: true }, "offline disk-full"],
+  [{ storage: "disk-full" }, "degraded disk-full"],
 ] as const) {
-  test(`${textOf(health)}${isDiskFull ? " with a full disk" : ""} forwards ${expected.join(" and ") || "nothing"}`, () => {
-    assert.deepEqual(
-      (["calls", "streams"] as const).filter((traffic) => forwards(traffic, health, isDiskFull)),
-      expected,
-    );
+  test(`${JSON.stringify(seen)} leads an offline member to ${expected}`, () => {
+    assert.equal(textOf(nextHealth({ state: "offline", reason: "disk-full" }, { ...sound, ...seen })), expected);
   });
 }

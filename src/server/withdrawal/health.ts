@@ -3,10 +3,11 @@
  *
  *   State       The member                                    Clients
  *   serving     has no problem                                are served
- *   degraded    has a storage problem, but can respond        are served, through a peer if the disk is full
+ *   degraded    has a storage problem, but can respond        are served
  *   drained     was drained by an operator                    are served, and asked to reconnect
- *   withdrawn   has been unable to respond for 3 periods      are served through a peer, or else asked to reconnect
- *   stale       has received no change for 7 periods          also have their watches ended
+ *   withdrawn   has been unable to respond for 3 periods      are asked to reconnect
+ *   stale       has received no change for 7 periods          also lose their watches
+ *   offline     has fallen behind for lack of disk space      are disconnected, as if the member were down
  *
  * A member in any state but the first hands leadership to a healthier peer.
  */
@@ -22,7 +23,8 @@ export type Health =
   | { readonly state: "serving" }
   | { readonly state: "degraded"; readonly reason: StorageProblem }
   | { readonly state: "drained"; readonly reason: "drained" }
-  | { readonly state: "withdrawn" | "stale"; readonly reason: Inability };
+  | { readonly state: "withdrawn" | "stale"; readonly reason: Inability }
+  | { readonly state: "offline"; readonly reason: "disk-full" };
 
 /** What a member knows about itself. Durations are in periods: seconds, or election timeouts if those are longer. */
 export interface Condition {
@@ -37,6 +39,8 @@ export interface Condition {
   readonly laggingFor: number;
   /** For how long the member has applied nothing although it lags. */
   readonly frozenFor: number;
+  /** For how long the member has had no space for the next of the entries that the cluster has committed. */
+  readonly outOfSpaceFor: number;
 }
 
 export interface Observations extends Condition {
@@ -44,7 +48,7 @@ export interface Observations extends Condition {
   readonly peers: "working" | "failing" | "silent";
   /** For how long `peers` has been "working". */
   readonly peersWorkingFor: number;
-  /** Whether the member stores no entries because its disk is full, while a quorum stores them without it. */
+  /** Whether the member's disk is full, and the cluster continues to accept writes. */
   readonly isBypassed: boolean;
   readonly isDrained: boolean;
   /** --auto-withdraw and --withdraw-when-isolated. */
@@ -54,6 +58,8 @@ export interface Observations extends Condition {
 
 /** Durations of an inability to respond, in periods. */
 const limits = {
+  /** Long enough for a heartbeat to bring the commit index of the entries that the member has stored. */
+  offline: 0.2,
   /** Clients ride out a shorter problem, as they do with etcd. */
   withdraw: 3,
   /** By now, etcd's request timeout has failed the member's other calls too. */
@@ -72,12 +78,11 @@ export const withdrawalReasons = [
   "drained",
 ] as const;
 
-export const hasWithdrawn = ({ state }: Health): boolean => state === "withdrawn" || state === "stale";
+export const hasWithdrawn = ({ state }: Health): boolean =>
+  state === "withdrawn" || state === "stale" || state === "offline";
 
 export function nextHealth(current: Health, seen: Observations): Health {
-  // etcd exits when its disk is full, so no client gains from waiting for this member.
-  if (seen.mayWithdraw && seen.isBypassed && seen.frozenFor >= limits.recovered)
-    return { state: "stale", reason: "disk-full" };
+  if (isOffline(current, seen)) return { state: "offline", reason: "disk-full" };
   const reason = inabilityOf(seen, hasWithdrawn(current) ? limits.recovered : limits.withdraw);
   if (reason !== null) {
     const isStale = Math.max(cutOffFor(seen), seen.frozenFor) >= limits.stale;
@@ -87,16 +92,13 @@ export function nextHealth(current: Health, seen: Observations): Health {
   return seen.storage === null ? { state: "serving" } : { state: "degraded", reason: seen.storage };
 }
 
-/** The calls that can be forwarded to a peer. Streams are those that can last indefinitely, such as watches and locks. */
-export type Traffic = "calls" | "streams";
-
 /**
- * Returns whether a member should forward new calls or streams. A stream stays with its peer, and fails with it, so it
- * is forwarded only if it would be ended here or on etcd. A member that lags may lack the CPU time to forward.
+ * Returns whether the member's data and permissions are frozen for lack of space. etcd exits in that case, so no flag
+ * keeps the member in service. It returns once it has caught up, unless it would soon fall behind again.
  */
-export function forwards(traffic: Traffic, health: Health, isDiskFull: boolean): boolean {
-  if (isDiskFull || health.state === "stale") return true;
-  return traffic === "calls" && health.state === "withdrawn" && health.reason !== "lagging";
+function isOffline(current: Health, seen: Observations): boolean {
+  if (current.state !== "offline") return seen.outOfSpaceFor >= limits.offline;
+  return seen.outOfSpaceFor > 0 || seen.isBypassed || Math.max(seen.laggingFor, seen.cutOffFor) >= limits.recovered;
 }
 
 /**
@@ -115,7 +117,7 @@ function inabilityOf(seen: Observations, limit: number): Inability | null {
     return seen.mayWithdrawIsolated && Math.max(cutOffFor(seen), seen.frozenFor) >= limit ? "isolated" : null;
   if (cutOffFor(seen) >= limit) return "cut-off";
   // A disk that has been stuck for this long will not make room at any moment, so there is no reason to wait again.
-  const isStuck = seen.storageFor >= limits.withdraw && (seen.isBypassed || (seen.isOutOfMemory && laggingFor > 0));
+  const isStuck = seen.storageFor >= limits.withdraw && seen.isOutOfMemory && laggingFor > 0;
   if (!isStuck && laggingFor < limit) return null;
   return storage === null || storage === "slow-disk" ? "lagging" : storage;
 }

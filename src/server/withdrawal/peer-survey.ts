@@ -14,8 +14,6 @@ export class PeerStatus {
   health: PeerHealth | "unreachable" | null = null;
   /** When the peer last completed a linearizable read. */
   workingMs = -Infinity;
-  /** When the peer last showed that it can store entries. */
-  hadSpaceMs = -Infinity;
   respondedMs = -Infinity;
 }
 
@@ -35,14 +33,13 @@ export class PeerSurvey {
     this.#options = options;
   }
 
-  /** The other voters. */
-  get members(): readonly Member[] {
+  get #members(): readonly Member[] {
     return this.#options.view.others.filter(({ isLearner }) => !isLearner);
   }
 
   /** The status of each other voter. */
   get voters(): readonly PeerStatus[] {
-    return this.members.map(({ id }) => this.statusOf(id));
+    return this.#members.map(({ id }) => this.statusOf(id));
   }
 
   statusOf(id: bigint): PeerStatus {
@@ -55,7 +52,7 @@ export class PeerSurvey {
   }
 
   poll(): void {
-    for (const member of this.members) if (!this.#asking.has(member.id)) this.#ask(member);
+    for (const member of this.#members) if (!this.#asking.has(member.id)) this.#ask(member);
   }
 
   #ask(member: Member): void {
@@ -64,8 +61,6 @@ export class PeerSurvey {
     const record = (health: PeerHealth | "unreachable"): void => {
       status.health = health;
       if (health === "healthy" || health === "slow" || health === "stalled") status.workingMs = sentMs;
-      if (health === "healthy" || health === "slow" || health === "withdrawn") status.hadSpaceMs = sentMs;
-      else if (health === "full") status.hadSpaceMs = -Infinity;
     };
     this.#statuses.set(member.id, status);
     this.#asking.add(member.id);

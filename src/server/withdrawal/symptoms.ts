@@ -47,6 +47,9 @@ export class Symptoms {
   readonly #apply = new StallClock();
   readonly #quiet = new StallClock();
   readonly #space = new StallClock();
+  readonly #outOfSpace = new StallClock();
+  /** The last index of the Raft log when the member last had no space for the leader's entries or snapshot. */
+  #noSpaceIndex: number | null = null;
   /** Committed indexes that are not known to be applied, each with the time at which it was first seen. */
   readonly #commits = new Fifo<{ index: number; readonly seenMs: number }>();
   /** The highest index that the apply thread has confirmed on request. */
@@ -73,6 +76,7 @@ export class Symptoms {
       cutOffFor: Math.max(this.#leader.stalledMs, this.#read.stalledMs) / this.#periodMs,
       laggingFor: this.#lagMs / this.#periodMs,
       frozenFor: this.#apply.stalledMs / this.#periodMs,
+      outOfSpaceFor: this.#outOfSpace.stalledMs / this.#periodMs,
     };
   }
 
@@ -90,6 +94,11 @@ export class Symptoms {
     this.#leaderMessages++;
   }
 
+  /** Called when the member drops the leader's entries or snapshot for lack of disk space. */
+  droppedForSpace(): void {
+    this.#noSpaceIndex = this.#options.raft.lastIndex;
+  }
+
   /** Must be called once per heartbeat interval. */
   tick(): void {
     const { config, raft, view, requests, apply, disk } = this.#options;
@@ -101,12 +110,15 @@ export class Symptoms {
     this.#wal.tick(tickMs, raft.writes.durableToken, raft.writes.inFlight > 0);
     this.#database.tick(tickMs, flushedIndex, raft.commitIndex > flushedIndex);
     this.#space.tick(tickMs, 0, disk?.isLow === true);
+    // A confirmed read proves that a quorum has committed entries without this member.
+    const isDropping = raft.lastIndex === this.#noSpaceIndex;
+    this.#outOfSpace.tick(tickMs, 0, isDropping && requests.reads.confirmedIndex > raft.commitIndex);
     this.#tickLag(tickMs);
     this.#tickSlowDisk(tickMs);
     // No commit waits for a learner, so it can fall ever further behind while it keeps receiving entries.
     if (view.isServingLearner) this.#quiet.tick(tickMs, requests.reads.confirmedCount, true);
     else this.#quiet.tick(tickMs, raft.commitIndex + requests.reads.confirmedCount, apply.progress.watchStreams > 0);
-    const mayBeBehind = this.#storage !== null || this.#lagMs >= this.#periodMs / 2;
+    const mayBeBehind = isDropping || this.#storage !== null || this.#lagMs >= this.#periodMs / 2;
     // Heartbeats do not tell a follower that it misses entries, so its watches could stay silent without it knowing.
     const isTooQuiet = !raft.isLeader && this.#quiet.stalledMs >= periods.quiet * this.#periodMs;
     if ((mayBeBehind || isTooQuiet) && !requests.reads.isWaiting) requests.confirmLeadership(() => {});

@@ -16,6 +16,7 @@ const sound: Condition = {
   cutOffFor: 0,
   laggingFor: 0,
   frozenFor: 0,
+  outOfSpaceFor: 0,
 };
 const conditions = {
   sound,
@@ -199,21 +200,19 @@ test("a slow leader hands over to a member that is not drained, and stays in ser
   assert.deepEqual([members.set(0, "slow").after(1), members.leader], [[null, "drained", null], 2]);
 });
 
-test("a full member learns whether a quorum of the other voters has space", () => {
+test("a full member concludes that no quorum has space only from its peers' own reports", () => {
   const members = new Members(5).set(3, "full").set(4, "full").set(1, "lagging");
-  const verdict = (): boolean | null => members.all[4]!.hasQuorumWithSpace;
-  assert.equal(verdict(), null);
-  members.after(10);
-  assert.equal(verdict(), true);
-  members.cuts.add("24");
-  members.after(3);
-  assert.equal(verdict(), false);
+  const verdictAfter = (seconds: number): boolean | null => (members.after(seconds), members.all[4]!.isQuorumFull);
+  assert.deepEqual([verdictAfter(0), verdictAfter(0.1)], [null, false]);
+  members.set(2, "stalled");
+  assert.equal(verdictAfter(10), false);
+  members.set(2, "full").cuts.add("24");
+  assert.equal(verdictAfter(10), false);
   members.cuts.clear();
-  members.after(1);
-  assert.equal(verdict(), true);
-  members.set(2, "stalled").after(3);
-  assert.equal(verdict(), false, "a peer that cannot write has no use for its space");
-  assert.equal(new Members(1).all[0]!.hasQuorumWithSpace, false);
+  assert.equal(verdictAfter(1), true);
+  members.cuts.add("04").add("14").add("24").add("34");
+  assert.equal(verdictAfter(1), false);
+  for (const count of [1, 2]) assert.equal(new Members(count).all[0]!.isQuorumFull, true);
 });
 
 test("a drain fails if the quorum would depend on a peer whose WAL has stalled", () => {
@@ -231,25 +230,11 @@ test("a member does not withdraw just after a long partition has healed", () => 
   assert.deepEqual(members.after(2), noneWithdrawn);
 });
 
-test("a full member does not conclude that no quorum has space from the time that it was cut off", () => {
-  const members = new Members(3);
-  const verdict = (): boolean | null => members.all[2]!.hasQuorumWithSpace;
-  members.symptoms[2]!.condition = { ...conditions.full, cutOffFor: 5 };
-  members.cuts.add("02").add("12");
-  members.after(10);
-  assert.equal(verdict(), null);
-  members.cuts.delete("02");
-  members.set(2, "full").after(1);
-  assert.equal(verdict(), null);
-  members.after(3);
-  assert.equal(verdict(), false);
-});
-
 test("a full learner never needs the alarm, even if it reaches no voter", () => {
   const members = new Members(2, [], 1).set(1, "full");
   members.cuts.add("01");
   members.after(10);
-  assert.equal(members.all[1]!.hasQuorumWithSpace, true);
+  assert.equal(members.all[1]!.isQuorumFull, false);
 });
 
 test("a sick leader prefers a successor with a priority, unless that one is sick too", () => {

@@ -8,23 +8,14 @@ import type { PeerHealth } from "../../peer/index.js";
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { ErrTimeoutLeaderTransfer, ErrUnhealthy, type EtcdError } from "../../proto/errors/index.js";
-import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
+import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { LeaderTransfer } from "../cluster/leader-transfer.js";
-import type { DiskSpace } from "../disk/disk-space.js";
 import type { Bids } from "../priority/bids.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { Requests } from "../requests/requests.js";
-import {
-  forwards,
-  hasWithdrawn,
-  nextHealth,
-  type Condition,
-  type Health,
-  type Observations,
-  type Traffic,
-} from "./health.js";
+import { hasWithdrawn, nextHealth, type Condition, type Health, type Observations } from "./health.js";
 import type { PeerStatus, PeerSurvey } from "./peer-survey.js";
 import { withdrawalPeriodMs, type Symptoms } from "./symptoms.js";
 
@@ -33,6 +24,8 @@ const periods = {
   /** A problem that has lasted this long starts a survey of the peers. */
   suspicion: 0.5,
   poll: 0.25,
+  /** A full member holds its clients' writes for at most this long while it waits for its peers' reports. */
+  firstResponse: 1,
   /** A peer's response counts for this long, which outlasts an election. */
   evidence: 2.5,
   /** A member with recent storage trouble reports itself as slow, so that equally slow members do not take turns. */
@@ -48,7 +41,6 @@ interface WithdrawalOptions {
   readonly config: Pick<Config, "autoWithdraw" | "withdrawWhenIsolated" | "electionTimeout">;
   readonly symptoms: Pick<Symptoms, "condition" | "isWalSlow">;
   readonly survey: PeerSurvey;
-  readonly disk?: Pick<DiskSpace, "isLow"> | undefined;
   readonly view: Pick<ClusterView, "voters" | "isServingLearner">;
   readonly bids: Pick<Bids, "priorityOf">;
   readonly transfer: Pick<LeaderTransfer, "isCommitting">;
@@ -87,7 +79,11 @@ export class Withdrawal {
     return this.#health;
   }
 
-  /** Why the member is drained, withdrawn or stale, or null if it is in service. */
+  get isOffline(): boolean {
+    return this.#health.state === "offline";
+  }
+
+  /** Why the member is drained, withdrawn, stale or offline, or null if it is in service. */
   get reason(): string | null {
     const health = this.#health;
     return health.state === "serving" || health.state === "degraded" ? null : health.reason;
@@ -99,35 +95,19 @@ export class Withdrawal {
     return this.#health.state === "serving" && this.#drain === null && !isRecovering;
   }
 
-  /** For a member whose disk is full, whether a quorum of the other voters has space. Null while that is not known. */
-  get hasQuorumWithSpace(): boolean | null {
+  /**
+   * For a member whose disk is full, whether so many voters are full that every quorum includes one. Only a peer's own
+   * report counts, because one that does not respond may have plenty of space. Null until the first responses are in.
+   */
+  get isQuorumFull(): boolean | null {
     const { survey, view } = this.#options;
     const { voters } = survey;
     // No quorum needs a learner, and the voters raise their own alarms.
-    if (voters.length === view.voters.length) return true;
-    const withSpace = voters.filter(({ hadSpaceMs }) => this.#isWithin(periods.evidence, hadSpaceMs));
-    if (withSpace.length >= this.#quorum) return true;
+    if (voters.length === view.voters.length) return false;
     const notFull = voters.filter(({ health }) => health !== "full");
-    // Requests that failed while this member was cut off or starting say nothing about its peers.
-    if (notFull.length >= this.#quorum && this.#isWithin(periods.evidence, this.#cutOffMs)) return null;
-    const possible = notFull.filter(({ health }) => health !== "unreachable");
-    return possible.length >= this.#quorum && this.#isWithin(periods.evidence, this.#surveyMs) ? null : false;
-  }
-
-  /** Whether `peersToForwardTo` may return any peer. Cheap enough for every call. */
-  get mayForward(): boolean {
-    return hasWithdrawn(this.#health) || this.#options.disk?.isLow === true;
-  }
-
-  /** Returns the peers that should serve new calls or streams in this member's place, or none if it serves them itself. */
-  peersToForwardTo(traffic: Traffic): readonly Member[] {
-    const { survey, disk } = this.#options;
-    const isDiskFull = disk?.isLow === true && this.hasQuorumWithSpace !== false;
-    if (!forwards(traffic, this.#health, isDiskFull)) return [];
-    const working = survey.members.filter(({ id }) => this.#isWorking(survey.statusOf(id), periods.evidence));
-    if (working.length > 0 || !isDiskFull) return working;
-    // A disk fills up without warning, before any peer has been asked about its health.
-    return survey.members.filter(({ id }) => survey.statusOf(id).health === null);
+    if (notFull.length < this.#quorum) return true;
+    const isSettled = notFull.filter(({ health }) => health !== null).length >= this.#quorum;
+    return isSettled || !this.#isWithin(periods.firstResponse, this.#surveyMs) ? false : null;
   }
 
   /** Drains the member until `undrain` or a restart. Calls `done` once another member leads, or with an error. */
@@ -145,8 +125,8 @@ export class Withdrawal {
   /** Responds to a peer's survey. A member proves with a linearizable read that it follows a working quorum. */
   reportHealth(done: (health: PeerHealth) => void): void {
     const { symptoms, publisher, barriers } = this.#options;
-    const { storage } = symptoms.condition;
-    if (storage === "disk-full") return done("full");
+    const { storage, outOfSpaceFor } = symptoms.condition;
+    if (storage === "disk-full" || outOfSpaceFor > 0) return done("full");
     const isStalled = storage === "wal-stalled";
     if (!publisher.isPublished || (isStalled && hasWithdrawn(this.#health))) return done("sick");
     if (!isStalled && (this.reason !== null || this.#drain !== null)) return done("withdrawn");
@@ -177,8 +157,8 @@ export class Withdrawal {
     return this.#options.nowMs() - timeMs < count * this.#periodMs;
   }
 
-  #isWorking({ health, workingMs }: PeerStatus, ageMax = 1): boolean {
-    return (health === "healthy" || health === "slow") && this.#isWithin(ageMax, workingMs);
+  #isWorking({ health, workingMs }: PeerStatus): boolean {
+    return (health === "healthy" || health === "slow") && this.#isWithin(1, workingMs);
   }
 
   #poll(): void {
@@ -211,7 +191,7 @@ export class Withdrawal {
       ...condition,
       peers,
       peersWorkingFor: Math.max(0, nowMs() - this.#peersWorkingMs) / this.#periodMs,
-      isBypassed: condition.storage === "disk-full" && this.hasQuorumWithSpace === true,
+      isBypassed: condition.storage === "disk-full" && this.isQuorumFull !== true,
       isDrained: this.#isDrained,
       // A member that is still starting has no clients.
       mayWithdraw: config.autoWithdraw && publisher.isPublished,
@@ -222,6 +202,8 @@ export class Withdrawal {
     this.#health = health;
     if (health.state === "serving") logger.info("returned to service", { "previous-reason": before });
     else if (health.state === "degraded") logger.warn("storage is degraded; still serving clients", { reason });
+    else if (health.state === "offline")
+      logger.error("closing the client listeners until this member has disk space and has caught up", { reason });
     else if (health.state === "stale")
       logger.warn("ending watches, because this member receives no changes", { reason });
     else logger.warn("withdrew from service", { reason });

@@ -9,7 +9,6 @@ import {
   FaultyNetwork,
   hasStrace,
   Prng,
-  readMetric,
   until,
   type ClusterMember,
   type JsonObject,
@@ -193,19 +192,20 @@ class FaultInjector {
     let hasExited = false;
     void running.exited.then(() => (hasExited = true));
     const id = await member.id();
-    const isWithdrawn = async (): Promise<boolean> =>
-      (await readMetric(member.clientPort, 'etcd_server_withdrawn\\{reason="disk-full"\\}').catch(() => 0)) === 1;
+    const reports = (): readonly string[] => running.log.filter((line) => line.includes('"reason":"disk-full"'));
+    const lastReport = reports().at(-1);
     running.signal("SIGSTOP");
     member.disk!.fill();
     running.signal("SIGCONT");
     // If the disk fills up in the middle of a write, the member exits.
     await until(
-      async () => hasExited || (await isWithdrawn()) || (await this.#isOutOfSpace(id)),
+      async () => hasExited || reports().at(-1) !== lastReport || (await this.#isOutOfSpace(id)),
       `${member.name} notices its full disk`,
     );
     member.disk!.resize(megabytesAfterRepair);
     if (hasExited) await this.#restartAfter([member], () => running.exited, 0);
     await until(async () => !(await this.#isOutOfSpace(id)), `${member.name} has free space again`);
+    await member.callWithRetry("Maintenance/Alarm");
   }
 
   async #isOutOfSpace(memberID: string): Promise<boolean> {

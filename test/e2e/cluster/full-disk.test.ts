@@ -72,7 +72,6 @@ const alarmsOf = async (member: ClusterMember): Promise<unknown[]> =>
   ((await member.callWithRetry("Maintenance/Alarm"))["alarms"] ?? []) as unknown[];
 const becomesFull = ({ clientPort }: ClusterMember): Promise<void> =>
   metricBecomes(clientPort, "etcd_disk_space_low", 1);
-/** Reads locally, because a peer would serve a linearizable read. */
 const hasValue = (member: ClusterMember): Promise<boolean> =>
   member.call("KV/Range", { key, serializable: true }).then(
     (response) => JSON.stringify(response).includes(base64("value")),
@@ -127,18 +126,16 @@ extendedTest(
 );
 
 extendedTest(
-  "a full member raises NOSPACE while a peer is down, and clears it when the peer is back",
+  "a member whose disk is low serves writes for as long as it can store them, also while a peer is down",
   withCluster(3, [], async ({ cluster, member, disk, others: [leader, peer] }) => {
     await cluster.moveLeader(leader);
     disk.fill();
     await becomesFull(member);
-    await leader.call("KV/Put", { key });
+    await member.put("key", "first");
     await peer.member!.kill();
-    await until(async () => (await alarmsOf(leader)).length === 1, "NOSPACE is raised");
-    await leader.call("KV/DeleteRange", { key });
-    await peer.relaunch().ready();
-    await until(async () => (await alarmsOf(leader)).length === 0, "NOSPACE is cleared");
-    await leader.call("KV/Put", { key });
+    await member.member!.waitForLog("prober detected unhealthy status");
+    await member.put("key", "second");
+    assert.deepEqual([hasRaisedAlarm(member), await alarmsOf(leader)], [false, []]);
   }),
 );
 

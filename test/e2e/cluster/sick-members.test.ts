@@ -23,6 +23,7 @@ import type { ClientLibrary } from "./call.js";
 import { Clientv3Calls } from "./clientv3-calls.js";
 import { ConsistencyChecker } from "./consistency-checker.js";
 import { LibraryCalls } from "./library-calls.js";
+import { writeUntilOffline } from "./offline.js";
 
 const ours = ourCommand();
 const put = { key: base64("key") };
@@ -64,20 +65,25 @@ async function survive(
   // The first scrape creates a socket in the data directory.
   await metricBecomes(sick.clientPort, "etcd_server_has_leader", 1);
   inject();
-  await (isDegraded ? degraded : withdrawn)(sick, reason);
-  // Each call that a withdrawn member cannot forward occupies a worker until its timeout.
+  if (reason === "disk-full") await writeUntilOffline(sick, other);
+  else await (isDegraded ? degraded : withdrawn)(sick, reason);
+  // Each call that still reaches a withdrawn member occupies a worker until its timeout.
   await checker.load.progress(isDegraded ? 100 : 20, "during the fault");
   const { header } = await other.callWithRetry("KV/Range", put);
   await until(() => library.watchedRevision >= Number((header as { revision: string }).revision), "the watch keeps up");
   assert.deepEqual((await other.callWithRetry("Maintenance/Alarm"))["alarms"] ?? [], []);
   // A frozen file system also blocks LMDB's readers, which write to the lock file.
-  if (reason !== "database-stalled") await sick.call("KV/Range", { ...put, serializable: true });
+  if (reason !== "database-stalled" && reason !== "disk-full")
+    await sick.call("KV/Range", { ...put, serializable: true });
   repair();
-  await until(async () => (await fetch(`http://127.0.0.1:${sick.clientPort}/readyz`)).ok, "the member returns");
+  await until(
+    async () => (await fetch(`http://127.0.0.1:${sick.clientPort}/readyz`).catch(() => null))?.ok === true,
+    "the member returns",
+  );
   await checker.finish();
 }
 
-extendedTest("a leader with a full disk withdraws, and catches up from a snapshot when it has space", async (t) => {
+extendedTest("a leader with a full disk goes offline, and catches up from a snapshot when it has space", async (t) => {
   const flags = ["--snapshot-count=20", "--snapshot-catchup-entries=5"];
   const [cluster, sick] = await start(t, [ours, ours, ours], flags, { hasSmallDisk: true });
   const { disk } = sick;
@@ -138,11 +144,8 @@ test("doctor names the reason for a withdrawal", async (t) => {
   const [, sick, other] = await start(t, [ours, ours, ours], [], { hasSmallDisk: true });
   if (sick.disk === null) return t.skip("cannot mount a disk on this machine");
   sick.disk.fill();
-  await degraded(sick, "disk-full");
-  await until(async () => (await other.status())["leader"] !== (await sick.id()), "another member leads");
-  await other.callWithRetry("KV/Put", put);
-  await withdrawn(sick, "disk-full");
-  const { stdout } = await runOwnEtcdctl(["doctor", endpointFlag(sick)]);
+  await writeUntilOffline(sick, other);
+  const { stdout } = await runOwnEtcdctl(["doctor", endpointFlag(other)]);
   assert.match(stdout, new RegExp(`${sick.name}: disk-full\\s+Fix: Free space`));
 });
 

@@ -14,7 +14,7 @@
 //! 6. The interfaces to JavaScript (`batch.rs`, `channel.rs`, `counters.rs`, `shared.rs`) and to the network
 //!    (`socket.rs`, `tunnel.rs`), and the budget that HTTP/2 and HTTP/1.1 share (`large_requests.rs`).
 //!
-//! `shared.rs` holds the only state that JavaScript threads access.
+//! `shared.rs` holds the state that JavaScript threads access without the server's mutex.
 //!
 //! Usage: call [`Edge::start`] with a wake-up function. After each wake-up, call [`Edge::drain`] until it returns 0,
 //! and respond with [`reply_batch`]. [`Edge::close`] shuts down gracefully.
@@ -59,7 +59,7 @@ use server::state::{Server, WAKER_TOKEN};
 use shared::Shared;
 use socket::Listener;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 
 const HANDSHAKE_THREADS_MAX: usize = 4;
@@ -86,6 +86,8 @@ pub struct Options {
 /// A running edge.
 pub struct Edge {
     shared: Arc<Shared>,
+    /// The edge thread owns the server, and drops it when it ends.
+    server: Weak<Mutex<Server>>,
     /// Handle for replacing the TLS configuration. Present if any listener uses TLS.
     tls_config: Option<TlsConfigHandle>,
     addresses: Vec<String>,
@@ -102,12 +104,13 @@ impl Edge {
         let poll = Poll::new().map_err(start_error)?;
         let waker = Waker::new(poll.registry(), WAKER_TOKEN).map_err(start_error)?;
         let mut listeners = Vec::new();
-        for (index, listener_config) in options.listeners.iter().enumerate() {
-            let mut listener = Listener::open(&listener_config.address, listener_config.shared)?;
-            listener
-                .register(poll.registry(), Token(1 + index))
-                .map_err(start_error)?;
-            listeners.push(listener);
+        for (index, config) in options.listeners.iter().enumerate() {
+            listeners.push(Listener::open_registered(
+                &config.address,
+                config.shared,
+                poll.registry(),
+                Token(1 + index),
+            )?);
         }
         let addresses = listeners.iter().map(Listener::local_address).collect();
         let counters = Arc::new(Counters::new(options.methods.len()));
@@ -140,12 +143,15 @@ impl Edge {
         );
         server.handshakes = handshakes;
         server.probes = options.probes;
+        let owned = Arc::new(Mutex::new(server));
+        let server = Arc::downgrade(&owned);
         let thread = std::thread::Builder::new()
             .name("edge".into())
-            .spawn(move || event_loop::run(server, poll))
+            .spawn(move || event_loop::run(&owned, poll))
             .map_err(start_error)?;
         Ok(Edge {
             shared,
+            server,
             tls_config,
             addresses,
             thread: Mutex::new(Some(thread)),
@@ -187,6 +193,24 @@ impl Edge {
     /// Sets the time for which new HTTP/2 connections wait for the server's SETTINGS frame.
     pub fn set_handshake_delay(&self, microseconds: u64) {
         self.shared.set_handshake_delay(microseconds);
+    }
+
+    /// Closes the listeners and connections of clients, but not those for metrics.
+    pub fn go_offline(&self) {
+        self.between_iterations(Server::go_offline);
+    }
+
+    /// Opens the listeners that `go_offline` has closed.
+    pub fn go_online(&self) -> Result<(), ListenError> {
+        self.between_iterations(Server::go_online).unwrap_or(Ok(()))
+    }
+
+    /// Changes the server while the edge thread waits for events. Returns `None` after a shutdown.
+    fn between_iterations<T>(&self, change: impl FnOnce(&mut Server) -> T) -> Option<T> {
+        let server = self.server.upgrade()?;
+        let result = change(&mut server.lock().unwrap_or_else(PoisonError::into_inner));
+        self.shared.wake();
+        Some(result)
     }
 
     /// Drops the wake-up function. It is not called after this returns.

@@ -57,6 +57,37 @@ impl Listener {
         }
     }
 
+    /// Like `open`, and registers the listener for events.
+    pub fn open_registered(
+        address: &Address,
+        shared: bool,
+        registry: &Registry,
+        token: Token,
+    ) -> Result<Listener, ListenError> {
+        let mut listener = Listener::open(address, shared)?;
+        let what = format!("listen {}", listener.local_address());
+        listener
+            .register(registry, token)
+            .map_err(|cause| ListenError { what, cause })?;
+        Ok(listener)
+    }
+
+    /// Returns the numeric address and the actual port of a TCP listener.
+    pub fn bound_tcp_address(&self) -> Option<Address> {
+        let Listener::Tcp(listener) = self else {
+            return None;
+        };
+        let address = listener.local_addr().ok()?;
+        let host = match address {
+            SocketAddr::V6(v6) if v6.scope_id() != 0 => format!("{}%{}", v6.ip(), v6.scope_id()),
+            _ => address.ip().to_string(),
+        };
+        Some(Address::Tcp {
+            host,
+            port: address.port(),
+        })
+    }
+
     /// Returns the bound address, such as "127.0.0.1:2379", with the actual port if 0 was requested. For a Unix socket,
     /// returns its path.
     pub fn local_address(&self) -> String {

@@ -85,7 +85,7 @@ impl Server {
     }
 
     pub(super) fn accept(&mut self, index: usize) {
-        if self.close_at.is_some() {
+        if !self.is_listening(index) {
             return;
         }
         for _ in 0..ACCEPTS_MAX {
@@ -93,7 +93,7 @@ impl Server {
                 self.at_descriptor_limit = true;
                 return;
             }
-            match self.listeners[index].accept() {
+            match self.listeners[index].as_ref().expect("listening").accept() {
                 Ok((socket, remote)) => self.on_accepted(index, socket, remote),
                 Err(error) => match error.kind() {
                     std::io::ErrorKind::WouldBlock => return,
@@ -127,7 +127,7 @@ impl Server {
         let outcomes = self.handshakes.as_mut().map(HandshakePool::take_outcomes);
         for outcome in outcomes.into_iter().flatten() {
             match outcome {
-                HandshakeOutcome::Admitted(client) if self.close_at.is_none() => {
+                HandshakeOutcome::Admitted(client) if self.is_listening(client.listener) => {
                     self.admit(
                         client.listener,
                         client.socket,

@@ -32,11 +32,10 @@ const TICK_MIN_US: u64 = 10_000;
 const EXPIRED_MAX: usize = 1024;
 
 /// Runs the event loop until a requested shutdown has completed.
-pub fn run(server: Server, mut poll: Poll) {
-    let shared = server.shared.clone();
-    let mutex = Arc::new(Mutex::new(server));
+pub fn run(mutex: &Arc<Mutex<Server>>, mut poll: Poll) {
     let lock = || mutex.lock().unwrap_or_else(PoisonError::into_inner);
-    shared.set_direct_writer(direct_writer(&mutex));
+    let shared = lock().shared.clone();
+    shared.set_direct_writer(direct_writer(mutex));
     let mut events = Events::with_capacity(EVENTS_MAX);
     let mut server = lock();
     while !server.is_shutdown_complete() {

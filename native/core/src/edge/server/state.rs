@@ -84,7 +84,8 @@ impl Client {
 /// The state of the edge thread: listeners, clients and timers.
 pub struct Server {
     pub(super) registry: Registry,
-    pub(super) listeners: Vec<Listener>,
+    /// `None` for a listener that is offline. Empty during a shutdown.
+    pub(super) listeners: Vec<Option<Listener>>,
     /// The configuration of each listener, in the same order as `listeners`.
     pub(super) listener_configs: Vec<ListenerConfig>,
     /// See `Options::long_running_paths`.
@@ -158,7 +159,7 @@ impl Server {
         Server {
             client_tokens: 1 + listeners.len(),
             registry,
-            listeners,
+            listeners: listeners.into_iter().map(Some).collect(),
             listener_configs,
             long_running_paths,
             probes: None,
