@@ -9,6 +9,7 @@ export class PeerMetrics {
   readonly receivedBytes;
   readonly sentFailures;
   readonly receivedFailures;
+  readonly offline;
   readonly relayed;
   readonly roundTrips;
   readonly snapshotsSent;
@@ -27,6 +28,7 @@ export class PeerMetrics {
     this.receivedBytes = registry.counterVector("etcd_network_peer_received_bytes_total");
     this.sentFailures = registry.counterVector("etcd_network_peer_sent_failures_total");
     this.receivedFailures = registry.counterVector("etcd_network_peer_received_failures_total");
+    this.offline = registry.gaugeVector("etcd_network_peer_offline");
     this.relayed = registry.gaugeVector("etcd_network_peer_relayed");
     this.roundTrips = registry.histogramVector("etcd_network_peer_round_trip_time_seconds");
     this.snapshotsSent = registry.counterVector("etcd_network_snapshot_send_success");

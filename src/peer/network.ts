@@ -73,6 +73,7 @@ export interface PeerNetwork {
 export interface PeerReport {
   readonly claim?: unknown;
   readonly samples?: unknown;
+  readonly offline?: unknown;
 }
 
 /** Keeps members of different histories apart, and compares their state. The network only carries its data. */
@@ -96,6 +97,8 @@ export interface PeerHandler {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly guard?: PeerGuard | undefined;
+  /** Whether the member has closed its client listeners. Its peers export this, because it may have no metrics port. */
+  readonly isOffline?: boolean;
   /** Handles Raft messages, other than MsgSnap, that arrived together. */
   receive(messages: readonly Message[]): void;
   /**

@@ -414,8 +414,8 @@ export class PeerServer {
   }
 }
 
-function probeResponse({ guard }: PeerHandler, { headers }: IncomingMessage): PeerResponse {
-  const report = reportHeader in headers ? guard?.report() : undefined;
+function probeResponse({ guard, isOffline }: PeerHandler, { headers }: IncomingMessage): PeerResponse {
+  const report = { ...(reportHeader in headers && guard?.report()), ...(isOffline === true && { offline: true }) };
   return { status: 200, body: `${JSON.stringify({ OK: true, Now: new Date().toISOString(), ...report })}\n` };
 }
 

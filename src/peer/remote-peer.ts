@@ -327,6 +327,7 @@ export class RemotePeer {
     this.#pipeline.stop();
     this.#status.stop();
     if (this.#path !== null) this.#options.metrics.relayed.with(toLabel(this.#options.id)).set(0);
+    this.#options.metrics.offline.with(toLabel(this.#options.id)).set(0);
   }
 
   get #isExcluded(): boolean {
@@ -337,7 +338,10 @@ export class RemotePeer {
     const { id, local, logger, metrics, agent } = this.#options;
     const headers = { ...identityHeaders(local), ...(local.guard && { [reportHeader]: "true" }) };
     const times = metrics.roundTrips.with(toLabel(id));
-    return new Prober(id, this.#urls, logger, times, { agent, headers }, (report) => local.guard?.reported(id, report));
+    return new Prober(id, this.#urls, logger, times, { agent, headers }, (report) => {
+      metrics.offline.with(toLabel(id)).set(Number(report.offline === true));
+      local.guard?.reported(id, report);
+    });
   }
 
   #writer(kind: StreamKind): StreamWriter {

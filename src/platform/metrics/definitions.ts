@@ -358,6 +358,12 @@ export const definitions = {
     help: "Raft messages from this sender that could not be decoded.",
     labels: ["From"],
   },
+  etcd_network_peer_offline: {
+    kind: "gauge",
+    isExtension: true,
+    help: "1 if this peer last reported that it has closed its client ports for lack of disk space, 0 otherwise.",
+    labels: ["To"],
+  },
   etcd_network_peer_relayed: {
     kind: "gauge",
     isExtension: true,

@@ -98,6 +98,10 @@ export class PeerService implements PeerHandler {
     }
   }
 
+  get isOffline(): boolean {
+    return this.#options.core.withdrawal.isOffline;
+  }
+
   async receiveSnapshot(message: SnapshotMessage, bytes: SnapshotBytes): Promise<void> {
     const { core, snapshots } = this.#options;
     try {

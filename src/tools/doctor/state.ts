@@ -206,6 +206,13 @@ export const isLeader = ({ id, status, metrics }: MemberState): boolean =>
 
 export const isDiskLow = ({ metrics }: MemberState): boolean => metrics.value?.get("etcd_disk_space_low") === 1;
 
+/** Returns whether a member is running, but has told its peers that it has closed its client ports for lack of space. */
+export function isOffline(state: ClusterState, member: MemberState): boolean {
+  const reports = state.members.flatMap(({ metrics }) => metrics.value?.series("etcd_network_peer_offline") ?? []);
+  const isReported = reports.some(({ labels, value }) => value === 1 && labels["To"] === member.id?.toString(16));
+  return isReported && !isUp(member) && isSeenByPeers(state, member);
+}
+
 /** Returns whether the responding members show that a member is running, even if it cannot be reached from here. */
 export function isSeenByPeers({ members, hasQuorum }: ClusterState, { id }: MemberState): boolean {
   return members.some(({ status, metrics }) => {

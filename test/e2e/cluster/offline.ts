@@ -11,7 +11,8 @@ export async function writeUntilOffline(full: ClusterMember, other: ClusterMembe
   const { log } = full.member!;
   // A write can fail on a disk whose reserve the test has just taken, until the member has noticed that.
   await until(() => log.findLast(isStateChange)?.includes('"reason":"disk-full"') === true, `${full.name} is full`);
-  for (let i = 0; i < 3; i++)
-    await other.callWithRetry("KV/Put", { key: base64("filler"), value: "A".repeat(1 << 20) });
+  // The entries are too large for the member. Their puts are never executed, so the keys stay as they are.
+  const failure = [{ request_put: { key: base64("filler"), value: "A".repeat(1 << 20) } }];
+  for (let i = 0; i < 3; i++) await other.callWithRetry("KV/Txn", { failure });
   await until(() => log.findLast(isStateChange)!.includes(offlineMessage), `${full.name} goes offline`);
 }

@@ -145,6 +145,7 @@ test("doctor names the reason for a withdrawal", async (t) => {
   if (sick.disk === null) return t.skip("cannot mount a disk on this machine");
   sick.disk.fill();
   await writeUntilOffline(sick, other);
+  await metricBecomes(other.clientPort, "etcd_network_peer_offline\\{.*\\}", 1);
   const { stdout } = await runOwnEtcdctl(["doctor", endpointFlag(other)]);
   assert.match(stdout, new RegExp(`${sick.name}: disk-full\\s+Fix: Free space`));
 });

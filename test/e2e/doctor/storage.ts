@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { base64, until, type ClusterMember } from "../../support/index.js";
+import { writeUntilOffline } from "../cluster/offline.js";
 import { flagsIn, Incident, type Scenario } from "./incident.js";
 
 const smallQuota = ["--quota-backend-bytes=4000000", "--backend-batch-limit=1"];
@@ -179,13 +180,15 @@ export const storageScenarios: readonly Scenario[] = [
     cures: ["member-withdrawn", "quorum-needs-full-member"],
     isExtension: true,
     async run(it) {
-      const [{ disk, name }, b, c] = await it.start(3, [], { hasSmallDisk: true });
+      const [a, b, c] = await it.start(3, [], { hasSmallDisk: true });
+      const { disk, name } = a;
       if (disk === null) return it.skip("cannot mount a disk on this machine");
       disk.fill();
+      await writeUntilOffline(a, b);
       await it.cure({ "member-withdrawn": /disk-full\nFree space/ }, () => disk.resize(1000));
       disk.fill();
+      await writeUntilOffline(a, b);
       await it.diagnosis((findings) => findings.some(({ id }) => id === "member-withdrawn"));
-      await fill(b, 3, 5e6);
       await c.member!.kill();
       await it.cure(
         { "quorum-needs-full-member": new RegExp(`Restart ${c.name}, or free disk space on ${name}`) },

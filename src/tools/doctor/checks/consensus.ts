@@ -2,6 +2,7 @@
 import {
   isDiskLow,
   isLeader,
+  isOffline,
   isQuarantined,
   isSeenByPeers,
   isUp,
@@ -31,9 +32,9 @@ const hourMs = 3_600_000;
 const quorumSizeOf = (members: readonly MemberState[]): number =>
   Math.floor(members.filter(({ isLearner }) => !isLearner).length / 2) + 1;
 
-/** Returns whether a member gave no response, and its peers do not explain that with a divergence. */
+/** Returns whether a member gave no response, and its peers do not explain that with a divergence or a full disk. */
 const isSilent = (state: ClusterState, member: MemberState): boolean =>
-  !isUp(member) && divergenceOf(state, member).length === 0;
+  !isUp(member) && !isOffline(state, member) && divergenceOf(state, member).length === 0;
 
 const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
   status.value === undefined ? metrics.value?.get("etcd_server_has_leader") === 0 : status.value.leader === 0n;
@@ -41,12 +42,15 @@ const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
 const silenceOf = ({ name, endpoint, status }: MemberState): string =>
   `${name}${endpoint === "" || endpoint === name ? "" : ` (${endpoint})`}: ${status.error}`;
 
-/** Returns the voters that are down, quarantined or without a leader, if the quorum needs all of the others. */
+/** Returns the voters that are down, offline, quarantined or without a leader, if the quorum needs all of the others. */
 export function missingSpareVoters(state: ClusterState): MemberState[] {
   if (state.memberListError !== null) return [];
   const voters = state.members.filter(({ isLearner }) => !isLearner);
   const missing = voters.filter(
-    (member) => isQuarantined(state, member) || (isUp(member) ? hasNoLeader(member) : !isSeenByPeers(state, member)),
+    (member) =>
+      isQuarantined(state, member) ||
+      isOffline(state, member) ||
+      (isUp(member) ? hasNoLeader(member) : !isSeenByPeers(state, member)),
   );
   return voters.length - missing.length === quorumSizeOf(voters) ? missing : [];
 }
@@ -83,11 +87,14 @@ const noQuorumFix =
   "Read docs/recovery.md first, because the first flag alone can also discard the last writes that it has. " +
   "Restore a backup only if no member's data survives, or if the backup is newer.";
 
+const fullMembersOf = (state: ClusterState): MemberState[] =>
+  state.members.filter((member) => isDiskLow(member) || isOffline(state, member));
+
 /** Returns the remedy if the running voters are a quorum only together with one whose disk is full. */
 function fullDiskFix(state: ClusterState): string | null {
   const voters = state.members.filter(({ isLearner }) => !isLearner);
   const down = voters.filter((member) => !isUp(member) && !isSeenByPeers(state, member));
-  const full = voters.filter(isDiskLow);
+  const full = fullMembersOf(state).filter(({ isLearner }) => !isLearner);
   const spare = voters.length - down.length - quorumSizeOf(voters);
   if (down.length === 0 || spare < 0 || full.length <= spare) return null;
   return `Restart ${namesOf(down)}, or free disk space on ${namesOf(full)}. Deleting keys does not help, because that is a write too.`;
@@ -106,8 +113,8 @@ export const quorum: Check = (state, notes) => {
     notes.report({
       id: "quorum-needs-full-member",
       severity: "critical",
-      summary: "Writes time out or are rejected, because the quorum depends on a member that cannot store them",
-      evidence: [...members.filter(isDiskLow).map(({ name }) => `the disk of ${name} is full`), ...silent],
+      summary: "Writes fail, or soon will, because the quorum depends on a member whose disk is full",
+      evidence: [...fullMembersOf(state).map(({ name }) => `the disk of ${name} is full`), ...silent],
       fix: diskFix,
     });
   if (up.length === 0) {
@@ -181,8 +188,8 @@ function checkDegradation({ name, metrics }: MemberState, notes: Notes): void {
   }
 }
 
-function checkWithdrawal(member: MemberState, notes: Notes): void {
-  const reason = withdrawalOf(member);
+function checkWithdrawal(state: ClusterState, member: MemberState, notes: Notes): void {
+  const reason = isOffline(state, member) ? "disk-full" : withdrawalOf(member);
   if (reason === undefined) return checkDegradation(member, notes);
   notes.report({
     id: "member-withdrawn",
@@ -212,7 +219,7 @@ function unreachableFix(state: ClusterState, silent: readonly MemberState[], isQ
 
 export const failureTolerance: Check = (state, notes) => {
   const { members, memberListError, hasQuorum } = state;
-  for (const member of members) checkWithdrawal(member, notes);
+  for (const member of members) checkWithdrawal(state, member, notes);
   if (memberListError !== null) return notes.skip(`cannot list the members: ${memberListError}`);
   const voters = members.filter(({ isLearner }) => !isLearner);
   const quarantined = members.filter((member) => isQuarantined(state, member));
