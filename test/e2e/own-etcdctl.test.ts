@@ -206,13 +206,13 @@ for (const [name, steps] of Object.entries({ help, ...sections, "etcd's guide": 
   });
 }
 
-test("own etcdctl: get loads neither HTTP/2 nor TLS, which would dominate its startup time", { skip }, async () => {
+test("own etcdctl: get does not load HTTP/2, TLS or crypto, which would slow its start", { skip }, async () => {
   const showModules = "process.on('exit', () => process.stderr.write(process.moduleLoadList.join()))";
   const args = [`--import=data:text/javascript,${showModules}`, ownEtcdctl, `--endpoints=${pair!.ours.endpoint}`];
   const { code, stderr } = await runProgram(process.execPath, [...args, "get", "x"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /NativeModule vm\b/);
-  assert.doesNotMatch(stderr, /NativeModule (http2|tls)\b/);
+  assert.doesNotMatch(stderr, /NativeModule (http2|tls|crypto)\b/);
 });
 
 test("own etcdctl: the bundle includes no server configuration code except URL parsing", () => {

@@ -16,7 +16,9 @@ const shortEscapes: Readonly<Record<number, string>> = {
 /**
  * Returns whether Go considers a character printable: letters, marks, numbers, punctuation, symbols and ASCII space.
  */
-const isPrintable = (character: string): boolean => /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u.test(character);
+/** Tests for ASCII first, because compiling the Unicode classes adds a millisecond to the start of every command. */
+const isPrintable = (character: string): boolean =>
+  (character >= " " && character <= "~") || /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u.test(character);
 
 function hex(value: number, digits: number): string {
   return value.toString(16).padStart(digits, "0");

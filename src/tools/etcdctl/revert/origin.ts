@@ -2,7 +2,6 @@
  * Tells whether a backup or snapshot is of the running cluster. IDs alone cannot: a restored cluster has new IDs and the
  * same data, and two clusters with the same configuration have the same IDs. So the writes are compared first.
  */
-import { createHash } from "node:crypto";
 import { quoteBytes } from "../../../platform/base/index.js";
 import { EtcdError, GrpcCode } from "../../../proto/errors/index.js";
 import { clusterRpc } from "../../../proto/index.js";
@@ -21,8 +20,7 @@ async function hasWrite(cluster: OldRevisions, sample: Sample, oldest: number): 
     throw error;
   });
   if (typeof kv === "string") return undefined;
-  if (kv?.modRevision === modRevision)
-    return kv.createRevision === createRevision && createHash("sha256").update(kv.value).digest("base64") === sha256;
+  if (kv?.modRevision === modRevision) return kv.createRevision === createRevision && sha256Of(kv.value) === sha256;
   if (modRevision >= oldest) return false;
   // The write has been compacted. But a key that has existed ever since must have been created at the same revision.
   return kv !== undefined && kv.createRevision <= modRevision && kv.createRevision !== createRevision
@@ -53,4 +51,9 @@ export async function foreignEvidence(cluster: OldRevisions, { samples, memberId
   if (sharesWrite || memberIds.length === 0) return null;
   const sharesMember = (await memberIdsOf(cluster, memberId)).some((id) => memberIds.includes(id));
   return sharesMember ? null : "it has other members, and none of the writes that were compared is in this cluster";
+}
+
+/** Loads node:crypto on first use, because it would slow the start of every command. */
+function sha256Of(value: Uint8Array): string {
+  return process.getBuiltinModule("node:crypto").createHash("sha256").update(value).digest("base64");
 }
