@@ -10,10 +10,11 @@ import {
   memoryBudget,
   profileThread,
   type Environment,
+  type EtcdUrl,
   type Logger,
   type ProfileRequest,
 } from "../platform/base/index.js";
-import { addressText, hasFeature, type Config, type EtcdUrl } from "../platform/config/index.js";
+import { addressText, hasFeature, type Config } from "../platform/config/index.js";
 import type { EtcdError } from "../proto/errors/index.js";
 import { ProcessMetrics, registry } from "../platform/metrics/index.js";
 import { serverVersionText } from "../state/membership/index.js";

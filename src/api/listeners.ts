@@ -2,7 +2,8 @@
  * Converts the URLs of the --listen-* options into edge listeners. The option determines which protocols a URL serves,
  * and the URL's scheme determines the transport and TLS.
  */
-import { addressText, type Config, type EtcdUrl } from "../platform/config/index.js";
+import { splitHostPort, type EtcdUrl } from "../platform/base/index.js";
+import { addressText, type Config } from "../platform/config/index.js";
 import type { EdgeAddress, EdgeListener } from "../platform/native/index.js";
 
 /** Unix sockets of the HTTP servers to which the edge forwards. */
@@ -27,7 +28,7 @@ export function boundUrls(
     const own = addresses.slice(first, (first += listened.length));
     return urls.map((url) => {
       if (url.port !== 0 || url.scheme.startsWith("unix")) return url;
-      const port = Number(own[listened.indexOf(addressText(url))]!.split(":").at(-1));
+      const { port } = splitHostPort(own[listened.indexOf(addressText(url))]!)!;
       return { ...url, port, text: url.text.replace(/:0+$/, `:${port}`) };
     });
   };

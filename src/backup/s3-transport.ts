@@ -1,8 +1,8 @@
 /** The HTTP transport of the AWS SDK's clients (S3, STS and SSO): timeouts, trusted CAs and proxies. */
 import { readFile } from "node:fs/promises";
-import { Agent as HttpAgent } from "node:http";
+import { Agent as HttpAgent, type AgentOptions } from "node:http";
 import type { NodeHttpHandler, NodeHttpHandlerOptions } from "@smithy/node-http-handler";
-import type { Environment } from "../platform/base/index.js";
+import { parseEndpoint, reachableLookup, type Environment } from "../platform/base/index.js";
 import { systemRoots } from "../platform/native/index.js";
 import { BackupError } from "./backup-error.js";
 import { proxyFor } from "./proxy-settings.js";
@@ -11,13 +11,14 @@ import { proxyFor } from "./proxy-settings.js";
 const timeouts = { connectionTimeout: 10_000, socketTimeout: 30_000 };
 
 type Handle = NodeHttpHandler["handle"];
+type Connecting = AgentOptions & { readonly ca: Buffer };
 type Agents = Pick<NodeHttpHandlerOptions, "httpAgent" | "httpsAgent">;
 
 export class S3Transport {
   readonly #environment: Environment;
   readonly #ca: Buffer;
-  /** HTTP handlers by proxy URL. The key `undefined` holds the handler for direct connections. */
-  readonly #handlers = new Map<string | undefined, Promise<NodeHttpHandler>>();
+  /** HTTP handlers by origin. */
+  readonly #handlers = new Map<string, Promise<NodeHttpHandler>>();
 
   private constructor(environment: Environment, ca: Buffer) {
     this.#environment = environment;
@@ -32,34 +33,37 @@ export class S3Transport {
     }
   }
 
-  /** The proxy is selected per request, because NO_PROXY may exclude the bucket's host but not that of STS. */
+  /** The proxy is selected per origin, because NO_PROXY may exclude the bucket's host but not that of STS. */
   readonly handle: Handle = async (request, options) => {
     const { protocol, hostname, port } = request;
-    const proxy = proxyFor(new URL(`${protocol}//${hostname}${port ? `:${port}` : ""}`), this.#environment);
-    if (!this.#handlers.has(proxy)) this.#handlers.set(proxy, this.#newHandler(proxy));
-    return (await this.#handlers.get(proxy)!).handle(request, options);
+    const url = new URL(`${protocol}//${hostname}${port ? `:${port}` : ""}`);
+    if (!this.#handlers.has(url.origin)) this.#handlers.set(url.origin, this.#newHandler(url));
+    return (await this.#handlers.get(url.origin)!).handle(request, options);
   };
 
-  async #newHandler(proxy: string | undefined): Promise<NodeHttpHandler> {
+  async #newHandler(url: URL): Promise<NodeHttpHandler> {
     const { NodeHttpHandler } = await import("@smithy/node-http-handler");
-    const agents = proxy === undefined ? directAgents(this.#ca) : await proxyAgents(proxy, this.#ca);
+    const proxy = proxyFor(url, this.#environment);
+    const { port } = parseEndpoint(new URL(proxy ?? url).origin);
+    const options = { keepAlive: true, ca: this.#ca, lookup: reachableLookup({ port }) };
+    const agents = proxy === undefined ? directAgents(options) : await proxyAgents(proxy, options);
     return new NodeHttpHandler({ ...timeouts, ...agents });
   }
 }
 
 /** Node's TLS modules are loaded on first use, here and below, because they would add to every member's startup. */
-function directAgents(ca: Buffer): Agents {
+function directAgents(options: Connecting): Agents {
   const { Agent: HttpsAgent } = process.getBuiltinModule("node:https");
-  return { httpAgent: new HttpAgent({ keepAlive: true }), httpsAgent: new HttpsAgent({ keepAlive: true, ca }) };
+  return { httpAgent: new HttpAgent(options), httpsAgent: new HttpsAgent(options) };
 }
 
-async function proxyAgents(proxy: string, ca: Buffer): Promise<Agents> {
+async function proxyAgents(proxy: string, options: Connecting): Promise<Agents> {
   const { HttpProxyAgent } = await import("http-proxy-agent");
   const { HttpsProxyAgent } = await import("https-proxy-agent");
-  const httpsAgent = new HttpsProxyAgent(proxy, { keepAlive: true, ca });
+  const httpsAgent = new HttpsProxyAgent(proxy, options);
   // The constructor's options apply only to the connection with the proxy. These apply to the tunneled connection.
-  httpsAgent.options.ca = ca;
-  return { httpAgent: new HttpProxyAgent(proxy, { keepAlive: true, ca }), httpsAgent };
+  httpsAgent.options.ca = options.ca;
+  return { httpAgent: new HttpProxyAgent(proxy, options), httpsAgent };
 }
 
 /**

@@ -1,7 +1,9 @@
 /** Makes gRPC calls to one endpoint over a single HTTP/2 connection, which the first call opens. */
+import { endpointUrl, parseEndpoint } from "../platform/base/index.js";
 import { errorOf, GrpcCode } from "../proto/errors/index.js";
 import type { Method } from "../proto/index.js";
-import { addressOf, Connection, dial, encodeHeaders, grpcHeaders, GrpcStream, type Address } from "./core/index.js";
+import { connectPlain } from "./connect-plain.js";
+import { Connection, encodeHeaders, grpcHeaders, GrpcStream, type Address } from "./core/index.js";
 import { secureDialer } from "./load-tls-dialer.js";
 import type { TlsOptions } from "./tls-options.js";
 
@@ -14,7 +16,7 @@ interface RequestOptions {
 const responseBytesMax = 512 << 20;
 
 export class GrpcClient {
-  readonly #address: Address;
+  readonly #endpoint: string;
   readonly #timeoutMs: number;
   readonly #dialSecure: ReturnType<typeof secureDialer>;
   #connection: Connection | null = null;
@@ -24,7 +26,7 @@ export class GrpcClient {
    * applies only to https.
    */
   constructor(endpoint: string, timeoutMs: number, tls: TlsOptions = {}) {
-    this.#address = addressOf(endpoint, false);
+    this.#endpoint = endpoint;
     this.#timeoutMs = timeoutMs;
     this.#dialSecure = secureDialer(tls);
   }
@@ -48,13 +50,14 @@ export class GrpcClient {
     request: Uint8Array,
     { headers, isGzipped = false }: RequestOptions = {},
   ): AsyncGenerator<Uint8Array, void, undefined> {
-    const { url } = this.#address;
-    const connection = await this.#connect();
+    const url = endpointUrl(this.#endpoint, false);
+    const address = parseEndpoint(this.#endpoint);
+    const connection = await this.#connect(address);
     const encoding = isGzipped && { "grpc-encoding": "gzip" };
     const lowercase = Object.fromEntries(
       Object.entries(headers ?? {}).map(([name, text]) => [name.toLowerCase(), text]),
     );
-    const block = encodeHeaders({ ...grpcHeaders(this.#address, path), ...lowercase, ...encoding });
+    const block = encodeHeaders({ ...grpcHeaders(address, path), ...lowercase, ...encoding });
     const stream = new GrpcStream(url, (listener) => connection.call(block, listener, responseBytesMax));
     const giveUp = (): void => {
       stream.cancel(errorOf(GrpcCode.Unavailable, `${url}: timed out waiting for a response`));
@@ -79,10 +82,10 @@ export class GrpcClient {
   }
 
   /** Calls may start before the server has responded. If it never does, they fail with the connection's error. */
-  async #connect(): Promise<Connection> {
+  async #connect(address: Address): Promise<Connection> {
     const previous = this.#connection;
     if (previous?.isUsable === true) return previous;
-    const opened = new Connection(await dial(this.#address, this.#dialSecure));
+    const opened = new Connection(address.isSecure ? await this.#dialSecure(address) : connectPlain(address));
     // A concurrent call may have connected in the meantime.
     if (this.#connection?.isUsable !== true) return (this.#connection = opened);
     opened.destroy(new Error("not needed"));

@@ -13,7 +13,7 @@ export async function loadTlsDialer(options: TlsOptions = {}, protocol: "h2" | "
 /** Returns a function that opens TLS connections for gRPC. */
 export function secureDialer(options: TlsOptions | undefined): (address: Address) => Promise<Socket> {
   let dialer: Promise<TlsDialer> | undefined;
-  return async ({ url, path, ip }) => (await (dialer ??= loadTlsDialer(options))).connect(url, path, ip);
+  return async (address) => (await (dialer ??= loadTlsDialer(options))).connect(address);
 }
 
 /** Returns why the options are unusable, if they are. Commands call this to fail at once rather than at a timeout. */

@@ -56,8 +56,7 @@ export class Metrics {
 
 /** Returns the /metrics of an endpoint, which is a URL or host:port. Throws if the request fails or times out. */
 export function fetchMetricsText(endpoint: string, tls: TlsOptions | undefined): Promise<string> {
-  const scheme = endpoint.includes("://") ? "" : tls === undefined ? "http://" : "https://";
-  return fetchText(`${scheme}${endpoint}/metrics`, tls);
+  return fetchText(endpoint, "/metrics", tls);
 }
 
 export async function fetchMetrics(endpoint: string, tls: TlsOptions | undefined): Promise<Metrics> {

@@ -3,6 +3,7 @@
  * same rules as the client and peer ports. Load this module through `loadTlsDialer()`, because it loads the addon.
  */
 import { Socket } from "node:net";
+import { withoutZone } from "../platform/base/index.js";
 import {
   systemRoots,
   tlsDialConfig,
@@ -10,11 +11,10 @@ import {
   type TlsDestination,
   type TlsDialConfig,
 } from "../platform/native/index.js";
+import type { Address } from "./core/index.js";
 import type { TlsOptions } from "./tls-options.js";
 
 type Protocol = "h2" | "http/1.1";
-
-const defaultPort = 443;
 
 /** This thread's open connections by their dial numbers, and the addon thread that serves them. */
 let shared: { readonly sockets: TlsSockets; readonly open: Map<number, Socket> } | null = null;
@@ -42,20 +42,12 @@ export class TlsDialer {
   }
 
   /**
-   * Returns the plaintext end of a connection to an https:// URL, or to the Unix socket `path`. Writes wait until the
-   * server is verified. A failure arrives as the socket's "error" event. `ip` replaces the lookup of the host.
+   * Returns the plaintext end of a connection. Writes wait until the server is verified. A failure arrives as the
+   * socket's "error" event.
    */
-  connect(url: string, path?: string, ip?: string): Socket {
-    const { hostname, port } = new URL(url);
-    const host = hostname.replace(/^\[|\]$/g, "");
-    const serverName = this.#serverName || host;
-    const destination = {
-      host: ip ?? host,
-      port: Number(port || defaultPort),
-      path: path ?? null,
-      serverName,
-      localAddress: null,
-    };
+  connect({ host, port, path, ip }: Address): Socket {
+    const serverName = this.#serverName || withoutZone(host);
+    const destination = { host: ip ?? host, port, path: path ?? null, serverName, localAddress: null };
     try {
       return dial(destination, this.#config);
     } catch (error) {

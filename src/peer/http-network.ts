@@ -43,6 +43,8 @@ interface HttpNetworkOptions {
   readonly tls?: TlsFiles | null;
   /** Source address for outgoing connections. By default the OS chooses. */
   readonly localAddress?: string | undefined;
+  /** Sets SO_REUSEPORT on the listeners. */
+  readonly reusePort?: boolean;
 }
 
 /**
@@ -102,7 +104,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
 
   /** Resolves with the bound port. Rejects with the OS error. */
   listen(address: PeerAddress, isSecure = false): Promise<number> {
-    return this.#server.listen(address, isSecure);
+    return this.#server.listen(address, { isSecure, reusePort: this.#options.reusePort ?? false });
   }
 
   attach(member: PeerHandler): void {

@@ -12,7 +12,7 @@ test("replaces a stale file at the path of a Unix socket", async (t) => {
   const dir = temporaryDirOf(t);
   const path = join(dir, "peer.sock");
   writeFileSync(path, "");
-  const urls = [{ scheme: "unix", hostname: path, port: 0, text: `unix://${path}` }];
+  const urls = [{ scheme: "unix" as const, hostname: path, port: 0, text: `unix://${path}` }];
   const options = {
     listenPeerUrls: urls,
     initialAdvertisePeerUrls: urls,

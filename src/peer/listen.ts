@@ -1,25 +1,18 @@
 /** Creates a member's peer network from its configuration, and opens the peer listeners. */
-import { existsSync, rmSync } from "node:fs";
-import { systemReason, type Logger } from "../platform/base/index.js";
+import { rmSync } from "node:fs";
+import { joinHostPort, systemReason, type EtcdUrl, type Logger } from "../platform/base/index.js";
 import type { Registry } from "../platform/metrics/index.js";
 import type { TlsFiles } from "../platform/tls/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerAddress } from "./peer-address.js";
 
-/** The peer-related part of the configuration. URLs are in the form that src/platform/config parses them to. */
+/** The peer-related part of the configuration. */
 interface PeerOptions {
-  readonly listenPeerUrls: readonly PeerUrl[];
-  readonly initialAdvertisePeerUrls: readonly PeerUrl[];
+  readonly listenPeerUrls: readonly EtcdUrl[];
+  readonly initialAdvertisePeerUrls: readonly EtcdUrl[];
   readonly raftReadTimeout: number;
   readonly electionTimeout: number;
-}
-
-interface PeerUrl {
-  readonly scheme: string;
-  /** The host name or, for a Unix socket, its path. */
-  readonly hostname: string;
-  readonly port: number;
-  readonly text: string;
+  readonly socketReusePort?: boolean;
 }
 
 interface PeerDependencies {
@@ -37,7 +30,7 @@ export class PeerListenError extends Error {
 
 /** Returns a network that listens on all of `listenPeerUrls`. Throws PeerListenError. */
 export async function listenToPeers(
-  { listenPeerUrls, initialAdvertisePeerUrls, raftReadTimeout, electionTimeout }: PeerOptions,
+  { listenPeerUrls, initialAdvertisePeerUrls, raftReadTimeout, electionTimeout, socketReusePort = false }: PeerOptions,
   { logger, registry, tls, localAddress }: PeerDependencies,
 ): Promise<HttpNetwork> {
   logger.info("configuring peer listeners", { "listen-peer-urls": listenPeerUrls.map(({ text }) => text) });
@@ -53,6 +46,7 @@ export async function listenToPeers(
     registry,
     tls,
     localAddress,
+    reusePort: socketReusePort,
   });
   for (const url of listenPeerUrls) {
     const address = addressOf(url);
@@ -61,27 +55,18 @@ export async function listenToPeers(
       if ("path" in address) rmSync(address.path, { force: true });
       const port = await network.listen(address, url.scheme === "https");
       logger.info("serving peer traffic", {
-        address: "path" in address ? address.path : url.text.replace(/^.*\/\/|:\d+$/g, "") + `:${port}`,
+        address: "path" in address ? address.path : joinHostPort({ ...address, port }),
       });
     } catch (error) {
       await network.close();
       const { code = "", message } = error as NodeJS.ErrnoException;
-      const target = "path" in address ? `unix ${address.path}` : `tcp ${url.hostname}:${url.port}`;
+      const target = "path" in address ? `unix ${address.path}` : `tcp ${joinHostPort(address)}`;
       throw new PeerListenError(`listen ${target}: bind: ${systemReason(code, message)}`);
     }
   }
   return network;
 }
 
-function addressOf({ scheme, hostname, port }: PeerUrl): PeerAddress {
-  return scheme === "unix" ? { path: hostname } : { host: hostOf(hostname), port };
-}
-
-/**
- * Returns the address to bind, as Go chooses it: a wildcard address binds both IPv4 and IPv6, and localhost binds IPv4.
- */
-function hostOf(hostname: string): string {
-  if (hostname === "localhost") return "127.0.0.1";
-  if (hostname === "" || hostname === "0.0.0.0") return existsSync("/proc/self/net/if_inet6") ? "::" : "0.0.0.0";
-  return hostname.replace(/^\[|\]$/g, "");
+function addressOf({ scheme, hostname, port }: EtcdUrl): PeerAddress {
+  return scheme === "unix" ? { path: hostname } : { host: hostname, port };
 }

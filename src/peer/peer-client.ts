@@ -11,6 +11,7 @@ import {
   type OutgoingHttpHeaders,
 } from "node:http";
 import { isDeepStrictEqual } from "node:util";
+import { authorityOf, parseEndpoint } from "../platform/base/index.js";
 import type { PeerSocket } from "../platform/native/index.js";
 import { memberIdText, serverVersionText } from "../state/membership/index.js";
 import type { PeerGuard } from "./network.js";
@@ -131,7 +132,7 @@ export class PeerUrls {
       ...requestAddress(address),
       method,
       path,
-      ...(headers && { headers }),
+      headers: { Host: authorityOf(parseEndpoint(url)), ...headers },
       ...(agent && { agent }),
       createConnection: () => this.#dialer.connect(address, isSecureUrl(url)),
     });
@@ -145,7 +146,7 @@ export class PeerUrls {
   stream({ path, headers = {} }: Pick<PeerRequest, "path" | "headers">, socket: PeerSocket): void {
     const url = this.current;
     try {
-      const fields = { Host: new URL(url).host, ...headers };
+      const fields = { Host: authorityOf(parseEndpoint(url)), ...headers };
       const head = httpHead(`GET ${path} HTTP/1.1`, fields);
       socket.write(head, head.length);
       this.#dialer.connectStream(peerAddressOf(url), isSecureUrl(url), socket);

@@ -1,22 +1,10 @@
 /** Opens connections to peers, with TLS if the URL requires it. */
 import { Agent, type ClientRequestArgs } from "node:http";
-import { connect, isIP, type LookupFunction, type Socket } from "node:net";
-import { callbackify } from "node:util";
+import { connect, type Socket } from "node:net";
+import { connectTcp } from "../platform/base/index.js";
 import { resolveHost, type PeerSocket } from "../platform/native/index.js";
 import type { PeerAddress } from "./peer-address.js";
 import type { Destination, PeerTls } from "./peer-tls.js";
-
-/** Replaces Node's DNS lookup, in which all host names share two threads of libuv's pool. */
-const lookup: LookupFunction = (host, { all }, done) =>
-  lookupAll(host, (error, addresses) => {
-    if (error !== null) done(error, "");
-    else if (all === true) done(null, addresses);
-    else done(null, addresses[0]!.address, addresses[0]!.family);
-  });
-
-const lookupAll = callbackify(async (host: string) =>
-  (await resolveHost(host)).map((address) => ({ address, family: isIP(address) })),
-);
 
 export class PeerDialer {
   readonly #tls: PeerTls;
@@ -34,7 +22,8 @@ export class PeerDialer {
   connect(address: PeerAddress, isSecure: boolean): Socket {
     if ("path" in address) return connect(address);
     const destination = this.#destinationOf(address);
-    return isSecure ? this.#tls.dial(destination) : connect({ ...destination, noDelay: true, lookup });
+    // Node's own DNS lookup would make all host names share two threads of libuv's pool.
+    return isSecure ? this.#tls.dial(destination) : connectTcp({ ...destination, noDelay: true }, resolveHost);
   }
 
   /** Connects a socket for a stream of Raft messages. It closes with the error if that fails. */

@@ -7,7 +7,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo, Socket } from "node:net";
 import { pipeline } from "node:stream/promises";
 import type { Logger } from "../platform/base/index.js";
-import type { PeerSockets } from "../platform/native/index.js";
+import { listenTcp, type PeerSockets } from "../platform/native/index.js";
 import { compareMajorMinor, memberIdText, parseVersion, serverVersionText } from "../state/membership/index.js";
 import { ProtoError } from "../proto/index.js";
 import type { Message } from "../raft/index.js";
@@ -114,7 +114,10 @@ export class PeerServer {
   }
 
   /** Resolves with the bound port, or 0 for a Unix socket. Rejects with the OS error if the address cannot be bound. */
-  async listen(address: PeerAddress, isSecure: boolean): Promise<number> {
+  async listen(
+    address: PeerAddress,
+    { isSecure, reusePort }: { isSecure: boolean; reusePort: boolean },
+  ): Promise<number> {
     // Node's request timeout cannot be extended for a snapshot.
     const options = { requestTimeout: 0, headersTimeout: headersMsMax, noDelay: true };
     const server = createServer(options, (request, httpResponse) => {
@@ -129,14 +132,14 @@ export class PeerServer {
     server.keepAliveTimeout = this.#options.idleTimeoutMs;
     this.#servers.push(server);
     if (isSecure && "host" in address) {
-      const port = this.#options.tls.listen(address, (socket) => server.emit("connection", socket));
+      const port = this.#options.tls.listen(address, reusePort, (socket) => server.emit("connection", socket));
       // Node starts enforcing the headers timeout only after this event.
       server.emit("listening");
       return port;
     }
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
-      server.listen(address, () => {
+      server.listen("path" in address ? address : listenTcp(address, reusePort), () => {
         server.off("error", reject);
         resolve();
       });

@@ -4,7 +4,7 @@
  * The threads start with the first connection or listener.
  */
 import { Socket } from "node:net";
-import { assert, type Logger } from "../platform/base/index.js";
+import { assert, splitHostPort, withoutZone, type HostPort, type Logger } from "../platform/base/index.js";
 import {
   tlsDialConfig,
   TlsSockets,
@@ -52,11 +52,12 @@ export class PeerTls {
    * Listens for TLS connections and returns the bound port. `accept` is called for each verified connection. Throws
    * EdgeListenError.
    */
-  listen({ host, port }: { host: string; port: number }, accept: (socket: Socket) => void): number {
+  listen(address: HostPort, reusePort: boolean, accept: (socket: Socket) => void): number {
     assert(this.#files !== null, "peer: TLS without a certificate");
-    const bound = this.#ensureStarted().listen(host, port, !this.#files.settings.skipsSanVerification);
+    const checksHosts = !this.#files.settings.skipsSanVerification;
+    const bound = this.#ensureStarted().listen(address, { reusePort, checksHosts });
     this.#accept.push(accept);
-    return Number(bound.slice(bound.lastIndexOf(":") + 1));
+    return splitHostPort(bound)!.port;
   }
 
   /** Opens a TLS connection. Writes are buffered until the handshake completes. */
@@ -123,5 +124,5 @@ export class PeerTls {
 }
 
 function tlsDestinationOf({ host, port, localAddress }: Destination): TlsDestination {
-  return { host, port, path: null, serverName: host, localAddress: localAddress ?? null };
+  return { host, port, path: null, serverName: withoutZone(host), localAddress: localAddress ?? null };
 }

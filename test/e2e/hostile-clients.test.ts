@@ -226,3 +226,34 @@ test("an HTTP client needs one file descriptor, and the metrics port has a reser
   const metrics = async (): Promise<string> => text(await send(metricsPort, "/metrics"));
   await until(async () => (await metrics()).includes("mvcc_watcher_total 1\n"), "the watches to be canceled");
 });
+
+test("clients that use up the descriptors of two addresses leave room at a third that is already busy", async (t) => {
+  const [first = 0, second = 0, third = 0, peerPort = 0] = await freePorts(4);
+  const command = ["/bin/sh", "-c", 'ulimit -n 300 && exec "$0" "$@"', ...ourCommand()];
+  const urls = [first, second, third].map((port) => `http://127.0.0.1:${port}`);
+  // With TLS on the same address, a connection can also end during its handshake.
+  const flags = [`--listen-client-urls=${urls.join()},https://127.0.0.1:${third}`, "--auto-tls"];
+  const dir = await temporaryDir();
+  const member = await Member.start({ command, dataDir: dir.path, clientPort: first, peerPort, flags });
+  t.after(() => member.kill().then(dir.remove));
+  const open = async (port: number, count: number, servedMin = count): Promise<RawHttp2[]> => {
+    const clients = Array.from({ length: count }, () => new RawHttp2(port));
+    t.after(() => clients.forEach((client) => client.destroy()));
+    await until(() => clients.filter(({ frames }) => frames.length > 0).length >= servedMin, `${servedMin} clients`);
+    return clients;
+  };
+  await open(third, 50);
+  await open(first, 100, 60);
+  await open(second, 100, 16);
+  // The reserve is available again after each use, although other clients are waiting.
+  for (const bytes of ["", "\x16 is not a handshake", ""]) {
+    await new Promise((resolve) =>
+      connect(third, "127.0.0.1")
+        .on("error", () => {})
+        .on("close", resolve)
+        .resume()
+        .end(bytes),
+    );
+    for (const client of await open(third, 16)) client.destroy();
+  }
+});

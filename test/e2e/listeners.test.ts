@@ -96,3 +96,25 @@ test("removes its Unix sockets on shutdown", async () => {
   await member.stopCleanly();
   assert.deepEqual([existsSync(paths.clients), existsSync(paths.metrics)], [false, false]);
 });
+
+testWithBoth("--socket-reuse-port shares the client, peer and metrics ports", async (t, { etcd }) => {
+  const [clientPort = 0, peerPort = 0, peerTlsPort, httpPort, metricsPort] = await freePorts(5);
+  const flags = [
+    "--socket-reuse-port",
+    "--socket-reuse-address",
+    "--peer-auto-tls",
+    `--listen-peer-urls=http://127.0.0.1:${peerPort},https://127.0.0.1:${peerTlsPort}`,
+    `--listen-client-http-urls=http://127.0.0.1:${httpPort}`,
+    `--listen-metrics-urls=http://127.0.0.1:${metricsPort}`,
+  ];
+  for (const [i, command] of [[etcd], ourCommand()].entries()) {
+    const sharing = await Member.start({
+      command,
+      dataDir: join(dir.path, `${clientPort}-${i}`),
+      clientPort,
+      peerPort,
+      flags,
+    });
+    t.after(() => sharing.kill());
+  }
+});

@@ -35,7 +35,9 @@ const sockets: TlsSockets = new TlsSockets(tlsConfigFor("127.0.0.1"), () => {
   for (const { fd } of accepted) closeSync(fd);
   if (accepted.length + rejected.length > 0) events.emit("verdict", rejected[0]?.error ?? "accepted");
 });
-const port = Number(sockets.listen("127.0.0.1", 0, true).split(":")[1]);
+const port = Number(
+  sockets.listen({ host: "127.0.0.1", port: 0 }, { reusePort: false, checksHosts: true }).split(":")[1],
+);
 
 async function verdict(localAddress: string, ...names: readonly string[]): Promise<string> {
   const destination = { host: "127.0.0.1", port, path: null, serverName: "127.0.0.1", localAddress };

@@ -64,8 +64,8 @@ test("SSL_CERT_FILE and SSL_CERT_DIR select the CAs of --client-cert-auth and of
 
   const as = ({ certificate, key }: KeyPair): TlsOptions => ({ ca: inDirectory!.certificate, cert: certificate, key });
   for (const trusted of [inFile!, inDirectory!])
-    assert.match(await fetchText(`${url}/version`, as(trusted.issue("client"))), /etcdserver/);
-  await assert.rejects(fetchText(`${url}/version`, as(other!.issue("client"))), /unknown certificate authority/);
+    assert.match(await fetchText(url, "/version", as(trusted.issue("client"))), /etcdserver/);
+  await assert.rejects(fetchText(url, "/version", as(other!.issue("client"))), /unknown certificate authority/);
   await member.waitForLog("x509: certificate signed by unknown authority");
 
   const { certFile, keyFile } = inFile!.issue("client");
@@ -102,7 +102,7 @@ test("all of our clients verify the server, over TCP and Unix sockets", async (t
   assert.ok((await status({ ca: other.certificate, skipVerify: true })) > 0);
   await assert.rejects(status({ ca: other.certificate }), /signed by unknown authority/);
   await assert.rejects(status({ ca: authority.certificate, serverName: "other.test" }), /not other\.test/);
-  await assert.rejects(fetchText(`${url}/version`, { ca: other.certificate }), /signed by unknown authority/);
+  await assert.rejects(fetchText(url, "/version", { ca: other.certificate }), /signed by unknown authority/);
 });
 
 test("etcdctl and the proxy report the key of another certificate in one line", async (t) => {

@@ -11,8 +11,11 @@ type Verdict =
   | { readonly accepted: true; readonly bytes: Buffer }
   | { readonly accepted: false; readonly text: string };
 
-/** "p": parse and re-encode a protobuf message. "j": decode a JSON body to a message. "e": encode a message as JSON. */
-type Operation = "p" | "j" | "e";
+/**
+ * "p": parse and re-encode a protobuf message. "j": decode a JSON body to a message. "e": encode a message as JSON.
+ * "u": parse a member's URL.
+ */
+type Operation = "p" | "j" | "e" | "u";
 
 /** A running oracle process. Requests may be pipelined, and responses arrive in order. */
 export class Oracle {

@@ -21,7 +21,7 @@ export const extendedFiles: readonly string[] = [
     "older-releases",
     "watch",
   ]),
-  ...inDirectory("test/fuzz", ["json", "proto", "txn"]),
+  ...inDirectory("test/fuzz", ["addresses", "json", "proto", "txn"]),
   ...inDirectory("test/gateway", ["node-http", "side-by-side"]),
   ...inDirectory("test/e2e/cluster", [
     "learner-with-etcd",

@@ -1,6 +1,6 @@
 /** Parses and resolves the endpoints given on the command line. */
-import { lookup } from "node:dns/promises";
-import { isIPv6 } from "node:net";
+import { networkInterfaces } from "node:os";
+import { parseEndpoint, reachableAddress, tryParse, withoutZone } from "../../../src/platform/base/index.js";
 
 export interface Endpoint {
   /** The endpoint as the user gave it. */
@@ -21,10 +21,16 @@ export interface Endpoint {
 export function readEndpoint(text: string, hasTlsFlags: boolean): Pick<Endpoint, "host" | "port" | "isSecure"> {
   // The message omits the endpoint, which may contain a password.
   if (text.includes("@")) throw new Error("--endpoints: an endpoint must not contain credentials; use --user");
-  const [, scheme, host, digits] = /^(?:(https?):\/\/)?(\[[0-9a-fA-F:.]+\]|[^/:\s]+):(\d+)\/?$/i.exec(text) ?? [];
-  const port = Number(digits);
-  if (host === undefined || port < 1 || port > 65_535) throw new Error(`--endpoints: "${text}" is not host:port`);
-  return { host, port, isSecure: scheme === undefined ? hasTlsFlags : scheme.toLowerCase() === "https" };
+  const endpoint = tryParse((given) => parseEndpoint(given, hasTlsFlags), text);
+  if (!endpoint?.port || !/:\+?\d+\/?$/.test(text)) throw new Error(`--endpoints: "${text}" is not host:port`);
+  return endpoint;
+}
+
+/** The load generator identifies an interface only by its index. */
+function withNumericZone(ip: string): string {
+  return ip.replace(/(?<=%).+/, (name) =>
+    String(networkInterfaces()[name]?.find(({ scopeid }) => scopeid)?.scopeid ?? 0),
+  );
 }
 
 /** Parses the endpoints and resolves their host names. Throws if the load generator could not tell them apart. */
@@ -35,9 +41,12 @@ export async function resolveEndpoints(texts: readonly string[], hasTlsFlags: bo
   }
   const endpoints = await Promise.all(
     parsed.map(async (endpoint) => {
-      const serverName = endpoint.host.replace(/^\[|\]$/g, "");
-      const { address } = await lookup(serverName);
-      return { ...endpoint, host: isIPv6(address) ? `[${address}]` : address, serverName };
+      const ip = await reachableAddress(endpoint);
+      return {
+        ...endpoint,
+        host: ip.includes(":") ? `[${withNumericZone(ip)}]` : ip,
+        serverName: withoutZone(endpoint.host),
+      };
     }),
   );
   if (new Set(endpoints.map(({ host, port }) => `${host}:${port}`)).size < endpoints.length) {

@@ -1,4 +1,5 @@
 /** A connection to one member of an existing cluster, with etcdctl's TLS and authentication. */
+import { endpointUrl } from "../../../src/platform/base/index.js";
 import { EtcdClient, fetchText, isStaleToken, type TlsOptions } from "../../../src/client/index.js";
 import { ErrAuthNotEnabled, ErrUserEmpty } from "../../../src/proto/errors/index.js";
 import type { ConnectionSettings } from "../../../src/tools/etcdctl/index.js";
@@ -27,7 +28,7 @@ export class MemberClient implements TokenIssuer {
     this.endpoint = endpoint;
     this.#settings = settings;
     // Connect to the resolved address, as the load generator does.
-    this.#url = `${isSecure ? "https" : "http"}://${host}:${port}`;
+    this.#url = endpointUrl(`${host}:${port}`, isSecure);
     this.#tls = isSecure ? { ...settings.tls, serverName } : undefined;
     const options = { endpoints: [this.#url], tls: this.#tls };
     this.#client = new EtcdClient({ ...options, user: settings.user, token: settings.token });
@@ -87,7 +88,7 @@ export class MemberClient implements TokenIssuer {
   }
 
   async readMetrics(): Promise<Metrics> {
-    const metrics = new Metrics(await fetchText(`${this.#url}/metrics`, this.#tls));
+    const metrics = new Metrics(await fetchText(this.#url, "/metrics", this.#tls));
     if (Number.isNaN(metrics.value(`${walFsync}_count`)))
       throw new Error(`${this.endpoint.name} does not serve /metrics`);
     return metrics;

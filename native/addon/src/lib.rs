@@ -13,6 +13,7 @@ mod exit;
 mod fd_socket;
 mod host;
 mod large_files;
+mod listen;
 mod lmdb;
 mod loop_handle;
 mod mailbox;

@@ -60,7 +60,7 @@ pub struct TlsDestination {
 }
 
 impl TlsDestination {
-    fn into_core(self) -> Result<Destination> {
+    fn into_core(self) -> Destination {
         let TlsDestination {
             host,
             port,
@@ -68,16 +68,14 @@ impl TlsDestination {
             server_name,
             local_address,
         } = self;
-        let local = local_address.map(|text| text.parse()).transpose();
-        let local = local.map_err(|error| Error::from_reason(format!("local address: {error}")))?;
         let address = path.map_or(Address::Tcp { host, port }, |path| {
             Address::Unix(path.into())
         });
-        Ok(Destination {
+        Destination {
             address,
             server_name,
-            local,
-        })
+            local: local_address,
+        }
     }
 }
 
@@ -135,10 +133,16 @@ impl TlsSocketsHandle {
     }
 
     #[napi]
-    pub fn listen(&self, host: String, port: u16, checks_hosts: bool) -> Result<String> {
+    pub fn listen(
+        &self,
+        host: String,
+        port: u16,
+        shared: bool,
+        checks_hosts: bool,
+    ) -> Result<String> {
         let address = Address::Tcp { host, port };
         self.sockets
-            .listen(&address, checks_hosts)
+            .listen(&address, shared, checks_hosts)
             .map_err(listen_error)
     }
 
@@ -148,7 +152,7 @@ impl TlsSocketsHandle {
         destination: TlsDestination,
         config: &TlsDialConfig,
     ) -> Result<TlsDialResult> {
-        let destination = destination.into_core()?;
+        let destination = destination.into_core();
         let (dial, plain) = self.sockets.dial(destination, config.config.clone())?;
         let fd = plain.into_raw_fd();
         Ok(TlsDialResult { dial, fd })
@@ -160,13 +164,9 @@ impl TlsSocketsHandle {
         destination: TlsDestination,
         config: &TlsDialConfig,
         into: &PeerSocketHandle,
-    ) -> Result<()> {
-        self.sockets.dial_direct(
-            destination.into_core()?,
-            config.config.clone(),
-            &into.socket,
-        );
-        Ok(())
+    ) {
+        self.sockets
+            .dial_direct(destination.into_core(), config.config.clone(), &into.socket);
     }
 
     #[napi]

@@ -4,7 +4,7 @@
  * and ignored. Invalid values are not logged, because headers usually hold credentials.
  */
 import { readFileSync } from "node:fs";
-import { openErrorText, type Environment, type Logger } from "../../platform/base/index.js";
+import { endpointUrl, openErrorText, type Environment, type Logger } from "../../platform/base/index.js";
 import { options, type Config } from "../../platform/config/index.js";
 
 export interface ExporterSettings {
@@ -41,7 +41,7 @@ export function exporterSettings(config: TracingConfig, env: Environment, logger
   const pemFiles = Object.entries(pemVariables).filter(([, variable]) => env[variable]);
   return {
     // As in etcd, naming a certificate turns TLS on.
-    address: pemFiles.length > 0 && !target.includes("://") ? `https://${target}` : target,
+    address: pemFiles.length > 0 ? endpointUrl(target, true) : target,
     tls: Object.fromEntries(pemFiles.map(([name, variable]) => [name, variables.file(variable)])),
     resource: resourceOf(config, env, variables.pairs("OTEL_RESOURCE_ATTRIBUTES", Boolean)),
     headers: variables.pairs(otlp("HEADERS"), (name, value) => /^[\w.-]+$/.test(name) && /^[ -~]*$/.test(value)),

@@ -1,58 +1,45 @@
-/** Parses endpoints, and opens plaintext connections to them. */
+/** Resolves endpoints, and opens plaintext connections to them. */
 import type { Socket } from "node:net";
+import { addressesOf, authorityOf, splitHostPort, type Endpoint } from "../../platform/base/index.js";
 
-export interface Address {
-  /** An http:// or https:// URL. */
-  readonly url: string;
-  /** The Unix socket to connect to instead of the URL's host. */
-  readonly path?: string;
-  /** The IP address to connect to, if the URL's host is a name. */
+export interface Address extends Endpoint {
+  /** The IP address to connect to instead of looking up the host. */
   readonly ip?: string;
 }
 
 /** Opens a TLS connection that offers HTTP/2. A failed handshake arrives as the socket's "error" event. */
 export type SecureDialer = (address: Address) => Promise<Socket>;
 
-/** https:// uses TLS and http:// does not. An endpoint without a scheme uses TLS if TLS options are configured. */
-export function addressOf(endpoint: string, hasTls: boolean): Address {
-  const unix = /^(unixs?):(?:\/\/)?(.*)$/.exec(endpoint);
-  if (unix !== null) return { url: `${unix[1] === "unixs" || hasTls ? "https" : "http"}://localhost`, path: unix[2]! };
-  if (endpoint.includes("://")) return { url: endpoint };
-  return { url: `${hasTls ? "https" : "http"}://${endpoint}` };
-}
-
-/** Returns the options for `net.connect` or `tls.connect`. Throws if the URL is invalid. */
-export function socketTarget({ url, path, ip }: Address): { path: string } | { host: string; port: number } {
-  if (path !== undefined) return { path };
-  const { protocol, hostname, port } = new URL(url);
-  if (protocol !== "http:" && protocol !== "https:") throw new Error(`unsupported scheme in endpoint ${url}`);
-  return { host: ip ?? hostname.replace(/^\[|\]$/g, ""), port: Number(port || (protocol === "https:" ? 443 : 80)) };
+/** Returns the options for `net.connect` or `tls.connect`. */
+export function socketTarget({ host, port, path, ip }: Address): { path: string } | { host: string; port: number } {
+  return path === undefined ? { host: ip ?? host, port } : { path };
 }
 
 /** Returns a candidate for each IP address that the host has now. */
-export async function resolve(address: Address): Promise<Address[]> {
-  const target = socketTarget(address);
-  if (!("host" in target) || /^[\d.]+$|:/.test(target.host)) return [address];
-  const { promises, ADDRCONFIG } = await import("node:dns");
-  const found = await promises.lookup(target.host, { all: true, hints: ADDRCONFIG });
-  return Array.from(new Set(found.map((each) => each.address)), (ip) => ({ ...address, ip }));
+export async function resolve(endpoint: Endpoint): Promise<Address[]> {
+  const { host, path, isSecure } = endpoint;
+  if (path === undefined) return (await addressesOf(host)).map((ip) => ({ ...endpoint, ip }));
+  // A Unix socket's certificate may be for the name of its file, as etcd requires, or for localhost.
+  const file = path.slice(path.lastIndexOf("/") + 1);
+  const name = splitHostPort(file)?.host ?? file;
+  return isSecure && name !== host ? [{ ...endpoint, host: name }, endpoint] : [endpoint];
 }
 
+/** Connects to one of the candidates that `resolve` returns. */
 export async function dial(address: Address, dialSecure: SecureDialer): Promise<Socket> {
-  if (/^https:/i.test(address.url)) return dialSecure(address);
+  if (address.isSecure) return dialSecure(address);
   // Loaded lazily, because loading it takes longer than many commands take to run.
   const { connect } = await import("node:net");
   return connect(socketTarget(address)).setNoDelay(true);
 }
 
 /** Returns the headers with which every gRPC request to `address` begins. */
-export function grpcHeaders({ url }: Address, method: string): Record<string, string> {
-  const { protocol, host } = new URL(url);
+export function grpcHeaders(address: Address, method: string): Record<string, string> {
   return {
     ":method": "POST",
-    ":scheme": protocol.slice(0, -1),
+    ":scheme": address.isSecure ? "https" : "http",
     ":path": method,
-    ":authority": host,
+    ":authority": authorityOf(address),
     "content-type": "application/grpc",
     te: "trailers",
   };

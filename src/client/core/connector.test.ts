@@ -67,3 +67,16 @@ test(
     assert.deepEqual(visited, ["127.0.0.2", "127.0.0.3", "127.0.0.2"]);
   },
 );
+
+test("an address that cannot be reached does not hide the error of the first address", async (t) => {
+  t.mock.method(dns, "lookup", async () => [{ address: "127.0.0.1" }, { address: "::1" }]);
+  const stop = new AbortController();
+  const errors = [new Error("bad certificate"), Object.assign(new Error("no IPv6"), { code: "ENETUNREACH" })];
+  const dialSecure = (): never => {
+    if (errors.length === 0) stop.abort();
+    throw errors.shift() ?? new Error("stopped");
+  };
+  const connector = new Connector({ endpoints: ["etcd.test:1"], hasTls: true, dialSecure });
+  await connector.connect(stop.signal);
+  assert.equal(connector.lastError, "bad certificate");
+});

@@ -2,8 +2,9 @@
  * Connects to the first endpoint that responds. Attempts are staggered across all endpoints and retried with backoff.
  * Each attempt resolves the endpoint's name again, and tries its addresses in the same way.
  */
+import { headStartMs, joinHostPort, parseEndpoint } from "../../platform/base/index.js";
 import { LinkedAbortController, sleep } from "./abort.js";
-import { addressOf, dial, resolve, type Address, type SecureDialer } from "./address.js";
+import { dial, resolve, type Address, type SecureDialer } from "./address.js";
 import { Connection } from "./http2/connection.js";
 
 export interface Connected {
@@ -21,14 +22,13 @@ export interface ConnectorOptions {
   readonly dialSecure: SecureDialer;
 }
 
-/** Time to wait for an endpoint before the next one is tried concurrently. */
-const headStartMs = 200;
 /** Time after which silent endpoints are given up, so that those that refused the connection are tried again. */
 const attemptMsMin = 2000;
 const attemptMsMax = 20_000;
 const avoidedIpsMax = 32;
 const pauseMsMin = 50;
 const pauseMsMax = 1000;
+const unusedAddressCodes = new Set(["ECONNREFUSED", "ENETUNREACH", "EADDRNOTAVAIL", "EAFNOSUPPORT"]);
 
 export class Connector {
   /** The candidate endpoints for the next connection. */
@@ -79,30 +79,34 @@ export class Connector {
 
   async #tryEndpoint(endpoint: string, round: Round): Promise<void> {
     try {
-      const addresses = await resolve(addressOf(endpoint, this.#options.hasTls));
+      const addresses = await resolve(parseEndpoint(endpoint, this.#options.hasTls));
       addresses.sort((a, b) => this.#avoidedIps.indexOf(a.ip) - this.#avoidedIps.indexOf(b.ip));
-      const hasSiblings = addresses.length > 1;
+      const hasSiblings = addresses[1]?.ip !== undefined;
       await Promise.all(
-        await stagger(addresses, round, (address) => this.#try({ endpoint, address, hasSiblings }, round)),
+        await stagger(addresses, round, (address) =>
+          this.#try({ endpoint, address, hasSiblings }, round, address !== addresses[0]),
+        ),
       );
     } catch (error) {
       if (!round.ended.signal.aborted) this.#lastError = dialText(error as Error);
     }
   }
 
-  async #try(candidate: Omit<Connected, "connection">, round: Round): Promise<void> {
+  async #try(candidate: Omit<Connected, "connection">, round: Round, isFallback: boolean): Promise<void> {
     const { endpoint, address } = candidate;
     try {
       const connection = new Connection(await dial(address, this.#options.dialSecure));
       if (round.ended.signal.aborted) return connection.destroy(new Error("abandoned"));
       round.opened.push(connection);
       // The reason for a timeout, unless an error replaces it.
-      this.#lastError ||= `${endpoint} did not complete the ${/^https:/i.test(address.url) ? "TLS and " : ""}HTTP/2 handshake`;
+      this.#lastError ||= `${endpoint} did not complete the ${address.isSecure ? "TLS and " : ""}HTTP/2 handshake`;
       if (!(await connection.ready) || !connection.isUsable) throw await connection.closed;
       round.winner ??= { ...candidate, connection };
       this.#lastError = "";
       round.ended.abort();
     } catch (error) {
+      // A name often has an address that is not in use. Its error must not hide that of the first address.
+      if (isFallback && unusedAddressCodes.has((error as NodeJS.ErrnoException).code ?? "")) return;
       if (!round.ended.signal.aborted) this.#lastError = dialText(error as Error);
     }
   }
@@ -138,7 +142,6 @@ function dialText(error: Error): string {
   if (/^(EOF$|http2: )/.test(error.message)) return `error reading server preface: ${error.message}`;
   if (syscall !== "connect" || address === undefined) return error.message;
   const goMessages = { ECONNREFUSED: "connection refused", EHOSTUNREACH: "no route to host", ETIMEDOUT: "i/o timeout" };
-  const target =
-    port === undefined ? `unix ${address}` : `tcp ${address.includes(":") ? `[${address}]` : address}:${port}`;
+  const target = port === undefined ? `unix ${address}` : `tcp ${joinHostPort({ host: address, port })}`;
   return `dial ${target}: connect: ${goMessages[code as keyof typeof goMessages] ?? error.message}`;
 }

@@ -13,7 +13,7 @@
  *   const lease = new LeaseKeeper(channel, policy).keep(id, term, { lost });
  */
 export { Backoff, LinkedAbortController, onAbort, waitOr, type WaitOptions } from "./abort.js";
-export { addressOf, dial, grpcHeaders, socketTarget, type Address } from "./address.js";
+export { grpcHeaders, socketTarget, type Address } from "./address.js";
 export { Channel, type ChannelOptions, type Failure } from "./channel.js";
 export {
   DeadlineError,

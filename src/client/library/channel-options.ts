@@ -1,5 +1,6 @@
 /** Validates the options of `connect`, and derives those of the channel. */
-import { addressOf, type ChannelOptions } from "../core/index.js";
+import { parseEndpoint, tryParse } from "../../platform/base/index.js";
+import type { ChannelOptions } from "../core/index.js";
 import type { ConnectOptions } from "./api/client.js";
 import { checkDuration, checkNames, checkString } from "./arguments.js";
 import { credentialsOf } from "./credentials.js";
@@ -62,10 +63,10 @@ export function checkEndpoint(given: string, hasTls: boolean): string {
   // Do not quote a password.
   if (/^(?!unixs?:).*@/.test(endpoint))
     throw new TypeError("an endpoint must not contain credentials; use the user option");
-  const { url, path } = addressOf(endpoint, hasTls);
-  const hasPort = endpoint.includes("://") || /:\d+$/.test(endpoint);
-  if (path === undefined && !(hasPort && /^https?:\/\/[^/@?#,]+\/?$/.test(url) && URL.canParse(url)))
+  const parsed = tryParse((text) => parseEndpoint(text, hasTls), endpoint);
+  // A path or a query would be ignored, and a comma means that a list was not split.
+  if (parsed === undefined || !/^unixs?:|^https?:\/\/[^/?#,]+\/?$|^[^/?#,]*:\+?\d+$/i.test(endpoint))
     throw new TypeError(`invalid endpoint ${JSON.stringify(given)}; expected host:port, or an http or https URL`);
-  if (hasTls && url.startsWith("http:")) throw new TypeError(`the endpoint ${endpoint} would ignore the tls option`);
+  if (hasTls && !parsed.isSecure) throw new TypeError(`the endpoint ${endpoint} would ignore the tls option`);
   return endpoint;
 }

@@ -2,6 +2,7 @@
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import type { ConnectionOptions } from "node:tls";
+import { isIpAddress, withoutZone } from "../../platform/base/index.js";
 import { socketTarget, waitOr, type Address, type ChannelOptions, type WaitOptions } from "../core/index.js";
 import type { ConnectOptions, TlsOptions } from "./api/client.js";
 import { checkNames, checkString } from "./arguments.js";
@@ -96,7 +97,11 @@ async function secureOptions(tls: TlsOptions): Promise<ConnectionOptions> {
 }
 
 async function dialTls(address: Address, options: ConnectionOptions): Promise<Socket> {
-  const { connect } = await import("node:tls");
-  const name = address.ip === undefined ? {} : { servername: new URL(address.url).hostname };
+  const { connect, checkServerIdentity } = await import("node:tls");
+  const host = withoutZone(address.host);
+  const name: ConnectionOptions = isIpAddress(host) ? {} : { servername: host };
+  // Node.js would look for the zone in the certificate.
+  if (host !== address.host)
+    name.checkServerIdentity = (_, certificate) => checkServerIdentity(options.servername || host, certificate);
   return connect({ ...socketTarget(address), ...name, ...options, ALPNProtocols: ["h2"] }).setNoDelay(true);
 }

@@ -1,6 +1,7 @@
 /**
  * Small utilities that any directory may use and that import no other directory: assertions, entry batches, byte
- * helpers, seeded randomness, logging and clocks, Go-compatible formatting and parsing, and thread helpers.
+ * helpers, seeded randomness, logging and clocks, Go-compatible formatting and parsing, network addresses, and thread
+ * helpers.
  *
  * Thread: any.
  *
@@ -24,12 +25,38 @@ export {
   lmdbAddonFile,
   packageRoot,
 } from "./addon-file.js";
+export {
+  AddressError,
+  authorityOf,
+  canonicalHost,
+  endpointUrl,
+  joinHostPort,
+  parseEndpoint,
+  parseEtcdUrl,
+  portMax,
+  splitHostPort,
+  splitUrl,
+  tryParse,
+  withoutZone,
+  type Endpoint,
+  type EtcdUrl,
+  type HostPort,
+} from "./address.js";
 export { AlarmBoard } from "./alarm-board.js";
 export { assert, AssertionError, fail } from "./assert.js";
 export { ByteSlab } from "./byte-slab.js";
 export { cgroupMemoryLimit } from "./cgroup-memory.js";
 export { bufferBytes, memoryBudget, memoryLimitBytesMin, setMemoryLimit } from "./memory-budget.js";
 export { compareBytes, copyOf, isOpenEnd, latin1Of } from "./bytes.js";
+export {
+  addressesOf,
+  connectTcp,
+  dialTcp,
+  headStartMs,
+  isIpAddress,
+  reachableAddress,
+  reachableLookup,
+} from "./dial.js";
 export { EntryBatch, EntryType, normalEntryTypes } from "./entry-batch.js";
 export { clampToSafeInteger, parseGoDuration, parseGoInteger } from "./go-numbers.js";
 export { GrowableBuffer } from "./growable-buffer.js";

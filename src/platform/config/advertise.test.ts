@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { networkInterfaces } from "node:os";
 import { test } from "node:test";
+import type { EtcdUrl } from "../base/index.js";
 import { advertiseDefaultHost } from "./advertise.js";
 import { defaultHost } from "./default-host.js";
-import { parseUrls, type EtcdUrl } from "./go-url.js";
+import { parseUrls } from "./go-url.js";
 
 const wildcardUrls = parseUrls("http://0.0.0.0:1234");
 

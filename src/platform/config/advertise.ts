@@ -2,8 +2,9 @@
  * Default advertise URLs. A member that listens on 0.0.0.0 and has no advertise URL configured advertises the machine's
  * default address instead of localhost.
  */
+import { joinHostPort, type EtcdUrl } from "../base/index.js";
 import { defaultHost } from "./default-host.js";
-import { parseUrls, type EtcdUrl } from "./go-url.js";
+import { parseUrls } from "./go-url.js";
 import { options } from "./options.js";
 
 const listenAndAdvertiseOptions = [
@@ -27,8 +28,8 @@ export function advertiseDefaultHost(given: Map<string, unknown>, hostOf = defau
   const host = defaulted.length === 0 ? undefined : hostOf();
   if (host === undefined) return undefined;
   for (const [listen, advertise] of defaulted) {
-    const address = host.includes(":") ? `[${host}]` : host;
-    given.set(advertise, parseUrls(`http://${address}:${urlsOf(listen)[0]!.port}`));
+    const address = joinHostPort({ host, port: urlsOf(listen)[0]!.port });
+    given.set(advertise, parseUrls(`http://${address}`));
   }
   return host;
 }

@@ -4,11 +4,11 @@
  */
 import { isIP } from "node:net";
 import { normalize as normalizePath, resolve } from "node:path";
-import { durationText, timerMsMax } from "../base/index.js";
+import { durationText, timerMsMax, type EtcdUrl } from "../base/index.js";
 import { autoCompactionRule } from "./auto-compaction.js";
 import { cipherSuitesError } from "./cipher-suites.js";
 import { hasFeature, normalizeGates } from "./feature-gates.js";
-import { addressText, type EtcdUrl } from "./go-url.js";
+import { addressText } from "./go-url.js";
 import { type Option } from "./kinds.js";
 import { logRotation, readRotation } from "./log-rotation.js";
 import { options, type OptionName } from "./options.js";

@@ -1,6 +1,6 @@
 /** Warns, as etcd does, about TLS settings that have no effect because a listener does not use TLS. */
+import type { EtcdUrl } from "../base/index.js";
 import type { Config } from "./config.js";
-import type { EtcdUrl } from "./go-url.js";
 
 /** Returns the warnings to log at startup. */
 export function ignoredSettings(config: Config): ConfigWarning[] {

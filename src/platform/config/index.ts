@@ -24,7 +24,7 @@ export {
 export { ConfigError, makeConfig, printConfig, type Config } from "./config.js";
 export { featureGateStates, gateLines, hasFeature } from "./feature-gates.js";
 export { helpText, usageText } from "./help.js";
-export { addressText, parseUrls, type EtcdUrl } from "./go-url.js";
+export { addressText, parseUrls } from "./go-url.js";
 export { parseDurationMs } from "./kinds.js";
 export { logRotation, readRotation } from "./log-rotation.js";
 export { memberAddress } from "./member-address.js";

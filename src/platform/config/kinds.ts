@@ -2,8 +2,8 @@
  * The types of option values. Each type defines how it is parsed from a flag, an environment variable or YAML, and how
  * it is printed. The error messages match Go's flag package, because etcd's users and tools see them.
  */
-import { clampToSafeInteger, durationText, parseGoDuration, parseGoInteger } from "../base/index.js";
-import { parseUrls, type EtcdUrl } from "./go-url.js";
+import { clampToSafeInteger, durationText, parseGoDuration, parseGoInteger, type EtcdUrl } from "../base/index.js";
+import { parseUrls } from "./go-url.js";
 import { OptionValueError } from "./option-value-error.js";
 
 export type Section =

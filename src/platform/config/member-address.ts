@@ -2,7 +2,6 @@
 import { isIP } from "node:net";
 import type { Config } from "./config.js";
 import { hasFeature } from "./feature-gates.js";
-import type { EtcdUrl } from "./go-url.js";
 import type { ConfigWarning } from "./ignored-settings.js";
 
 /** Returns the source address (undefined lets the kernel choose) and the lines to log. */
@@ -18,7 +17,7 @@ export function memberAddress(config: Config): {
     fields: urls,
   };
   const address = config.initialAdvertisePeerUrls
-    .map(plainHost)
+    .map(({ hostname }) => hostname)
     .find((host) => isIP(host) !== 0 && !isLoopbackOrWildcard(host));
   const found: ConfigWarning =
     address === undefined
@@ -26,8 +25,6 @@ export function memberAddress(config: Config): {
       : { level: "info", message: "setting member local address", fields: { LocalAddr: address } };
   return { address, lines: [search, found] };
 }
-
-const plainHost = ({ hostname }: EtcdUrl): string => hostname.replace(/^\[|\]$/g, "");
 
 /** Returns whether `host` is a loopback or wildcard address. */
 const isLoopbackOrWildcard = (host: string): boolean => /^(127\.|0\.0\.0\.0$|::1?$)/.test(host);

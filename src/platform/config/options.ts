@@ -301,7 +301,7 @@ export const options = {
     section: "member",
     default: false,
     yaml: ["socket-options", "reuse-port"],
-    help: "Set SO_REUSEPORT on client listeners, so that several processes can bind the same port.",
+    help: "Set SO_REUSEPORT on client, peer and metrics listeners, so that several processes can bind the same port.",
   }),
   "socket-reuse-address": boolean({
     section: "member",

@@ -41,7 +41,7 @@ export interface EdgeListener {
   readonly tls?: "both" | "only";
   /** With TLS: if a client's certificate has SANs, one of them must match the address that the client connects from. */
   readonly checksHosts?: boolean;
-  /** Whether this listener serves only metrics and health checks. Some descriptors are reserved for its clients. */
+  /** Whether this listener serves only metrics and health checks. */
   readonly isMetrics?: boolean;
 }
 

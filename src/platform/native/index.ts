@@ -145,4 +145,5 @@ export {
   WalLockedError,
   walErrorOf,
 } from "./wal-errors.js";
+export { listenTcp } from "./listen.js";
 export { resolveHost } from "./names.js";

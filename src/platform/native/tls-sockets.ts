@@ -4,6 +4,7 @@
  *
  * Thread: the one that created the `TlsSockets`.
  */
+import type { HostPort } from "../base/index.js";
 import { addon } from "./addon.js";
 import { listenError, type NativeTlsConfig } from "./edge.js";
 import type { PeerSocket, PeerSocketHandle } from "./peer-sockets.js";
@@ -60,7 +61,7 @@ export interface TlsDialConfig {
 
 /** As declared in native/addon/src/tls_sockets.rs. */
 interface TlsSocketsHandle {
-  listen(host: string, port: number, checksHosts: boolean): string;
+  listen(host: string, port: number, reusePort: boolean, checksHosts: boolean): string;
   dial(destination: TlsDestination, config: TlsDialConfig): { dial: number; fd: number };
   dialDirect(destination: TlsDestination, config: TlsDialConfig, into: PeerSocketHandle): void;
   detach(connection: number, into: PeerSocketHandle): void;
@@ -107,9 +108,9 @@ export class TlsSockets {
    * Starts listening and returns the bound address, such as "127.0.0.1:2380". With `checksHosts`, if a client's
    * certificate has SANs, one of them must match the address that the client connects from. Throws EdgeListenError.
    */
-  listen(host: string, port: number, checksHosts: boolean): string {
+  listen({ host, port }: HostPort, { reusePort, checksHosts }: { reusePort: boolean; checksHosts: boolean }): string {
     try {
-      return this.#native.listen(host, port, checksHosts);
+      return this.#native.listen(host, port, reusePort, checksHosts);
     } catch (error) {
       throw listenError(error);
     }

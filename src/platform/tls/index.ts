@@ -8,8 +8,8 @@
  *   startEdge({ tls: listenConfig(files.settings, files.material), … });
  *   files.onChange((material) => edge.setTls(listenConfig(files.settings, material)));
  */
-import type { Logger } from "../base/index.js";
-import type { Config, EtcdUrl } from "../config/index.js";
+import { type EtcdUrl, type Logger } from "../base/index.js";
+import type { Config } from "../config/index.js";
 import { autoTls } from "./auto-tls.js";
 import { clientSettings, peerSettings, type TlsSettings } from "./settings.js";
 import { TlsFiles, type CertificateExpiry } from "./tls-files.js";
@@ -60,7 +60,7 @@ function open(
     allowedCommonNames: [],
     allowedHostnames: [],
   };
-  const hosts = urls.map(({ hostname }) => hostname.replace(/^\[|\]$/g, ""));
+  const hosts = urls.map(({ hostname }) => hostname);
   const generated = autoTls({ dataDir, side, hosts, years, logger });
   return new TlsFiles({ ...settings, ...noVerification, ...generated, isSelfSigned: true }, dependencies);
 }

@@ -4,6 +4,7 @@
  */
 import { randomBytes, sign, type KeyObject } from "node:crypto";
 import { isIP, isIPv4 } from "node:net";
+import { canonicalHost, withoutZone } from "../base/index.js";
 
 export const tag = {
   integer: 0x02,
@@ -83,8 +84,7 @@ function extension(id: string, isCritical: boolean, value: Buffer): Buffer {
 
 function addressBytes(ip: string): Buffer {
   if (isIPv4(ip)) return Buffer.from(ip.split(".").map(Number));
-  // URL parsing normalizes an IPv6 address to its shortest all-hexadecimal form.
-  const [head = "", tail = ""] = new URL(`http://[${ip}]`).hostname.slice(1, -1).split("::");
+  const [head = "", tail = ""] = canonicalHost(ip).split("::");
   const groups = (text: string): number[] => (text === "" ? [] : text.split(":").map((group) => parseInt(group, 16)));
   const [before, after] = [groups(head), groups(tail)];
   const all = [...before, ...Array<number>(8 - before.length - after.length).fill(0), ...after];
@@ -92,7 +92,7 @@ function addressBytes(ip: string): Buffer {
 }
 
 const generalName = (host: string): Buffer =>
-  isIP(host) === 0 ? der(0x82, Buffer.from(host)) : der(0x87, addressBytes(host));
+  isIP(host) === 0 ? der(0x82, Buffer.from(host)) : der(0x87, addressBytes(withoutZone(host)));
 
 function extensionsOf({ isCa = false, hosts = [] }: CertificateOptions): Buffer {
   // Key usage: digitalSignature, plus keyCertSign and cRLSign for a CA, or keyEncipherment otherwise.

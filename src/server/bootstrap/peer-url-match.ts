@@ -3,7 +3,7 @@
  * resolves only some seconds after the pod has started, so names are retried for as long as etcd does.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Logger } from "../../platform/base/index.js";
+import { canonicalHost, parseEndpoint, tryParse, type Logger } from "../../platform/base/index.js";
 import { resolveHost } from "../../platform/native/index.js";
 
 const waitMsMax = 30_000;
@@ -35,7 +35,7 @@ export class StartupResolver {
 
   /** Returns the addresses of a URL's host. If there are none, the error is added to `failures`. */
   addressesOf(hostname: string, failures: Error[]): Promise<readonly string[]> {
-    return this.#resolve(hostname.replace(/^\[|\]$/g, "")).catch((error: Error) => {
+    return this.#resolve(hostname).catch((error: Error) => {
       failures.push(error);
       return [];
     });
@@ -72,10 +72,12 @@ export class StartupResolver {
    */
   async #isSame(a: string, b: string, failures: Error[]): Promise<boolean> {
     if (a === b) return true;
-    if (!/^https?:/.test(a) || !URL.canParse(a) || !URL.canParse(b)) return false;
-    const [one, other] = [new URL(a), new URL(b)];
-    if (one.protocol !== other.protocol || one.port !== other.port) return false;
-    const [these, those] = await Promise.all([one, other].map(({ hostname }) => this.addressesOf(hostname, failures)));
+    const [one, other] = [a, b].map((url) => (/^https?:/.test(url) ? tryParse(parseEndpoint, url) : undefined));
+    if (one === undefined || other === undefined) return false;
+    if (one.isSecure !== other.isSecure || one.port !== other.port) return false;
+    const [these, those] = await Promise.all(
+      [one, other].map(({ host }) => this.addressesOf(canonicalHost(host), failures)),
+    );
     return these!.some((address) => those!.includes(address));
   }
 }

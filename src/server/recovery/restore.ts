@@ -3,9 +3,9 @@
  * alarms come from the file. The members and the cluster ID are new.
  */
 import { join } from "node:path";
-import { latin1Of, silentLogger } from "../../platform/base/index.js";
+import { latin1Of, silentLogger, type EtcdUrl } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
-import { parseUrls, type EtcdUrl } from "../../platform/config/index.js";
+import { parseUrls } from "../../platform/config/index.js";
 import { formatConfState, formatMember, memberIdText, type Member } from "../../state/membership/index.js";
 import { decodeTenantSettings, emptyConfState, encodeTenantSettings, type ConfState } from "../../proto/index.js";
 import {

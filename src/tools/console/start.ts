@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { createServer as createSecureServer } from "node:https";
 import { isIP, type AddressInfo } from "node:net";
+import { canonicalHost, withoutZone } from "../../platform/base/index.js";
 import { Api } from "./api/api.js";
 import type { ClusterOptions } from "./api/connection.js";
 import { Guard, isLoopback } from "./guard.js";
@@ -58,5 +59,5 @@ function linkHostOf(host: string, certificate: X509Certificate | undefined): str
   const isWildcard = host === "0.0.0.0" || host === "::";
   const named = /(?:DNS|IP Address):([^*,][^,]*)/.exec(certificate?.subjectAltName ?? "")?.[1] ?? "localhost";
   const name = isWildcard ? named : host;
-  return isIP(name) === 6 ? new URL(`http://[${name}]`).host : name.toLowerCase();
+  return isIP(name) === 6 ? `[${canonicalHost(withoutZone(name))}]` : name.toLowerCase();
 }

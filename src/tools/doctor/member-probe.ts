@@ -1,4 +1,5 @@
 /** Doctor's read-only requests to one endpoint. None of them throws, and each has a time limit. */
+import { endpointUrl } from "../../platform/base/index.js";
 import {
   clientText,
   DeadlineError,
@@ -41,8 +42,7 @@ export function observe<T>(promise: Promise<T>): Promise<Observed<T>> {
 
 /** Returns the URL of an endpoint, which may lack a scheme. */
 export function urlOf(endpoint: string, { tls }: Pick<EtcdClientOptions, "tls">): string {
-  if (/^(?:https?:\/\/|unixs?:)/.test(endpoint)) return endpoint.replace(/\/$/, "");
-  return `${tls === undefined ? "http" : "https"}://${endpoint}`;
+  return endpointUrl(endpoint, tls !== undefined).replace(/\/$/, "");
 }
 
 /** Interval at which a probe that is still connecting checks whether its attempts are being refused. */

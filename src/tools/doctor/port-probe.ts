@@ -1,7 +1,15 @@
 /** Finds out which certificate a port presents, and whether it serves a client that has no credentials. */
 import { X509Certificate } from "node:crypto";
-import { connect as connectTcp, isIPv4 } from "node:net";
+import { isIPv4 } from "node:net";
 import { connect, type ConnectionOptions, type TLSSocket } from "node:tls";
+import {
+  authorityOf,
+  canonicalHost,
+  connectTcp,
+  isIpAddress,
+  parseEndpoint,
+  tryParse,
+} from "../../platform/base/index.js";
 import { EtcdClient, type TlsOptions } from "../../client/index.js";
 import { ErrPermissionDenied, ErrUserEmpty } from "../../proto/errors/index.js";
 import { kvRpc } from "../../proto/index.js";
@@ -18,8 +26,6 @@ interface Handshake {
   readonly isAccepted: Observed<boolean>;
 }
 
-const hostOf = (url: URL): string => url.hostname.replace(/^\[|\]$/g, "");
-
 export async function probePort(
   url: string,
   kind: PortState["kind"],
@@ -27,11 +33,12 @@ export async function probePort(
   timeoutMs: number,
 ): Promise<PortState> {
   const isTls = url.startsWith("https:");
-  if (!/^https?:/.test(url) || !URL.canParse(url)) {
+  const target = /^https?:/.test(url) ? tryParse(parseEndpoint, url) : undefined;
+  if (target === undefined) {
     const isOpen = { error: `${url} is not a TCP address` };
     return { url, kind, isTls, isLocal: url.startsWith("unix"), isOpen, peerError: null, certificates: null };
   }
-  const host = hostOf(new URL(url));
+  const host = canonicalHost(target.host);
   const isLocal = host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
   const anonymous = isTls || kind === "peer" ? await handshake(url, {}, timeoutMs) : null;
   const peerError =
@@ -67,15 +74,14 @@ function handshake(
   identity: Pick<ConnectionOptions, "cert" | "key">,
   timeoutMs: number,
 ): Promise<Handshake> {
-  const target = new URL(url);
-  const host = hostOf(target);
-  const isName = !isIPv4(host) && !host.includes(":");
+  const target = parseEndpoint(url);
+  const { host, port, isSecure: isTls } = target;
+  const name = isIpAddress(host) ? {} : { servername: host };
   return new Promise((resolve) => {
-    const isTls = target.protocol === "https:";
-    const address = { host, port: Number(target.port || (isTls ? 443 : 80)), ...(isName ? { servername: host } : {}) };
+    const plain = connectTcp({ host, port });
     const socket = !isTls
-      ? connectTcp(address)
-      : connect({ ...address, ...identity, rejectUnauthorized: false, ALPNProtocols: ["http/1.1"] });
+      ? plain
+      : connect({ socket: plain, ...name, ...identity, rejectUnauthorized: false, ALPNProtocols: ["http/1.1"] });
     let chain: Certificate[] | null = null;
     const finish = (isAccepted: Observed<boolean>, isNotFound = false): void => {
       clearTimeout(timer);
@@ -85,7 +91,7 @@ function handshake(
     const timer = setTimeout(() => finish({ error: "timed out" }), Math.min(timeoutMs, 2 ** 31 - 1));
     socket.once(isTls ? "secureConnect" : "connect", () => {
       if (isTls) chain = describeChain(url, chainOf(socket as TLSSocket));
-      socket.write(`GET /raft/probing HTTP/1.1\r\nHost: ${target.host}\r\nConnection: close\r\n\r\n`);
+      socket.write(`GET /raft/probing HTTP/1.1\r\nHost: ${authorityOf(target)}\r\nConnection: close\r\n\r\n`);
     });
     socket.once("data", (data: Buffer) => finish({ value: true }, /^HTTP\S+ 404/.test(data.toString("latin1"))));
     const ended = ({ code = "", message }: { code?: string | undefined; message: string }): void => {

@@ -1,6 +1,7 @@
 /** etcdctl console (an etcd-ts extension): the flags. The console is a separate bundle, loaded only when it runs. */
 import { once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
+import { portMax, splitHostPort, type HostPort } from "../../platform/base/index.js";
 import {
   badArguments,
   boolFlag,
@@ -19,10 +20,11 @@ function reject(message: string): never {
   throw badArguments(message);
 }
 
-function addressOf(text: string): { host: string; port: number } {
-  const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(text) ?? [];
-  if (port === undefined || Number(port) > 65_535) reject(`--listen must be host:port, not "${text}"`);
-  return { host: bracketed ?? plain!, port: Number(port) };
+function addressOf(text: string): HostPort {
+  const address = splitHostPort(text);
+  if (!address?.host || text.endsWith(":") || address.port > portMax)
+    reject(`--listen must be host:port, not "${text}"`);
+  return address;
 }
 
 export const consoleCommand = command({

@@ -1,6 +1,5 @@
 /** Discovers a proxy's endpoints from DNS SRV records (--discovery-srv). */
-import { connect } from "node:net";
-import type { LogFields, Logger } from "../../platform/base/index.js";
+import { dialTcp, type LogFields, type Logger } from "../../platform/base/index.js";
 import { srvEndpoints, type SrvEndpoint } from "../../client/index.js";
 import { quoted } from "../cli/index.js";
 import { ProxyStartError } from "./proxy-dependencies.js";
@@ -39,11 +38,8 @@ export async function discoverEndpoints(
 
 async function validateEndpoint({ url, host, port }: SrvEndpoint): Promise<string | undefined> {
   if (!url.startsWith("https://")) return `${quoted(url)} is insecure`;
-  return new Promise((resolve) => {
-    const socket = connect({ host, port }, () => {
-      socket.destroy();
-      resolve(undefined);
-    });
-    socket.once("error", (error) => resolve(`${quoted(url)} failed to dial (${error.message})`));
-  });
+  return dialTcp({ host, port }).then(
+    (socket) => void socket.destroy(),
+    (error: Error) => `${quoted(url)} failed to dial (${error.message})`,
+  );
 }

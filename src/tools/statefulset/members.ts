@@ -2,6 +2,7 @@
  * Observes the members and changes the membership. Health comes from the metrics port, which needs no credentials, so
  * that a rollout can turn on TLS or authentication.
  */
+import { parseEndpoint } from "../../platform/base/index.js";
 import { EtcdClient, Metrics, type EtcdClientOptions } from "../../client/index.js";
 import { clusterRpc, maintenanceRpc, type Method } from "../../proto/index.js";
 import { log } from "../cli/index.js";
@@ -72,7 +73,7 @@ export class Members {
   }
 
   async #reportOf(pod: string): Promise<Report | null> {
-    const address = { host: new URL(this.#options.peerUrl.replace("*", pod)).hostname, port: metricsPort };
+    const address = { host: parseEndpoint(this.#options.peerUrl.replace("*", pod)).host, port: metricsPort };
     if ((await send({ ...address, path: "/readyz" })).status !== 200) return null;
     const metrics = new Metrics((await send({ ...address, path: "/metrics" })).body);
     const memberCount = metrics.get("etcd_network_known_peers");

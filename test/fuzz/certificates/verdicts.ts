@@ -62,7 +62,11 @@ export class OurVerdicts {
     );
     this.#sockets = new TlsSockets(memberTlsConfig(files), () => this.#drainEvents());
     const listen = (checksHosts: boolean): number =>
-      Number(this.#sockets.listen("127.0.0.1", 0, checksHosts).split(":")[1]);
+      Number(
+        this.#sockets
+          .listen({ host: "127.0.0.1", port: 0 }, { reusePort: false, checksHosts: checksHosts })
+          .split(":")[1],
+      );
     [this.#peerPort, this.#serverPort] = [listen(true), listen(false)];
   }
 
@@ -104,7 +108,7 @@ export class OurVerdicts {
   async #client(files: Files): Promise<string> {
     this.#sockets.setTls(presenterTlsConfig(files));
     const dialer = await loadTlsDialer({ ca: files.trusted, serverName: files.serverName });
-    const socket = dialer.connect(`https://127.0.0.1:${this.#serverPort}`);
+    const socket = dialer.connect({ host: "127.0.0.1", port: this.#serverPort, isSecure: true });
     const served = once(this.#listeners, "verdict");
     try {
       await once(socket, "data");

@@ -7,7 +7,7 @@
 //
 // Operation 'p' parses data as the named message and returns Go's encoding of it, without unknown fields. 'j' decodes
 // JSON as etcd's gateway decodes a request body, and returns the message. 'e' encodes a message as JSON, as the gateway
-// does.
+// does. 'u' parses a member's URL, and returns its text, its host or socket path, and its port.
 package main
 
 import (
@@ -16,10 +16,14 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
+	"strconv"
+	"strings"
 
 	_ "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/client/pkg/v3/types"
 	_ "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -54,7 +58,23 @@ func main() {
 	}
 }
 
+func describeURL(text string) ([]byte, error) {
+	urls, err := types.NewURLs([]string{text})
+	if err != nil {
+		return nil, err
+	}
+	url := &urls[0]
+	if strings.HasPrefix(url.Scheme, "unix") {
+		return fmt.Appendf(nil, "%s %s 0", url, url.Opaque+url.Host+url.Path), nil
+	}
+	port, _ := strconv.Atoi(url.Port())
+	return fmt.Appendf(nil, "%s %s %d", url, url.Hostname(), port), nil
+}
+
 func evaluate(operation byte, name string, data []byte) ([]byte, error) {
+	if operation == 'u' {
+		return describeURL(string(data))
+	}
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))
 	if err != nil {
 		panic(err)

@@ -46,7 +46,7 @@ pub use shared::{
     gateway_submit, pending_reply_bytes, reply_batch, reply_to_call, set_gateway_mailbox,
     set_gateway_unsent_bytes,
 };
-pub use socket::{Address, ListenError};
+pub use socket::{Address, ListenError, Listener};
 pub use wire::{frame, grpc, header_field, hpack};
 
 use crate::audit::{Audit, Lines};
@@ -57,7 +57,6 @@ use mio::{Poll, Token, Waker};
 use server::event_loop;
 use server::state::{Server, WAKER_TOKEN};
 use shared::Shared;
-use socket::Listener;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;

@@ -3,6 +3,7 @@
 //! * [`bounded_write`]: writes with a time limit, so that a stalled reader of log output cannot block the server.
 //! * [`crash_handler`]: logs the cause of a fatal signal, such as a failed read of the memory-mapped database.
 //! * [`datagram`]: sends datagrams to local sockets, for systemd notifications and the journal.
+//! * [`dial`]: opens TCP connections to hosts with several addresses.
 //! * [`dir_lock`]: the exclusive lock on a data directory.
 //! * [`dns`]: host name resolution that tolerates DNS outages.
 //! * [`exit`]: immediate process exit, without cleanup handlers.
@@ -18,6 +19,7 @@ pub mod bounded_write;
 mod call_filter;
 pub mod crash_handler;
 pub mod datagram;
+pub mod dial;
 pub mod dir_lock;
 pub mod dns;
 pub mod exit;

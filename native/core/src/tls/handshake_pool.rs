@@ -45,7 +45,9 @@ pub enum HandshakeOutcome {
     Admitted(Admitted),
     Rejected(Box<Rejected>),
     /// The connection was closed or dropped, and there is nothing to report.
-    Closed,
+    Closed {
+        listener: usize,
+    },
 }
 
 pub struct Admitted {
@@ -59,6 +61,7 @@ pub struct Admitted {
 /// Details of a rejected client, for logging.
 #[derive(Debug, Default)]
 pub struct Rejected {
+    pub listener: usize,
     pub remote: String,
     /// The server name (SNI) that the client requested.
     pub server_name: String,
@@ -211,8 +214,15 @@ struct ClientInfo {
 }
 
 impl ClientInfo {
+    fn closed(&self) -> HandshakeOutcome {
+        HandshakeOutcome::Closed {
+            listener: self.listener,
+        }
+    }
+
     fn rejected(self, why: String, certificate: Option<Certificate>) -> HandshakeOutcome {
         HandshakeOutcome::Rejected(Box::new(Rejected {
+            listener: self.listener,
             remote: self.remote,
             server_name: self.server_name,
             certificate,
@@ -336,7 +346,7 @@ impl Worker {
             match socket.peek_byte() {
                 Ok(Some(HANDSHAKE_RECORD)) => {
                     let stream = TlsStream::new(socket, &self.shared.config());
-                    let stream = stream.map_err(|_| Some(HandshakeOutcome::Closed))?;
+                    let stream = stream.map_err(|_| Some(pending.client.closed()))?;
                     pending.state = State::Handshake(Box::new(stream));
                 }
                 Ok(Some(_)) => {
@@ -346,7 +356,7 @@ impl Worker {
                     pending.state = State::AwaitingFirstByte(socket);
                     return Ok(pending);
                 }
-                _ => return Err(Some(HandshakeOutcome::Closed)),
+                _ => return Err(Some(pending.client.closed())),
             }
         }
         let State::Handshake(mut stream) = pending.state else {
@@ -395,7 +405,7 @@ impl Worker {
             HostCheck::NeedsDns => {
                 let mut socket = socket;
                 if socket.deregister(self.poll.registry()).is_err() {
-                    return Some(HandshakeOutcome::Closed);
+                    return Some(client.closed());
                 }
                 self.shared
                     .spawn_dns_check(certificate, socket, client, common_name);
@@ -412,7 +422,7 @@ impl Worker {
     ) -> HandshakeOutcome {
         // The new owner registers the socket with its own poll.
         match socket.deregister(self.poll.registry()) {
-            Err(_) => HandshakeOutcome::Closed,
+            Err(_) => client.closed(),
             Ok(()) => client.admitted(socket, common_name),
         }
     }
@@ -463,6 +473,7 @@ impl Shared {
             return self.finish(client.rejected(why, Some(certificate)));
         }
         let shared = self.clone();
+        let closed = client.closed();
         let look_up = move || {
             let outcome = match host_check::check_with_dns(&certificate, &client.remote) {
                 None => client.admitted(socket, common_name),
@@ -474,7 +485,7 @@ impl Shared {
         let thread = std::thread::Builder::new().name("tls-names".into());
         if thread.spawn(look_up).is_err() {
             self.dns_lookups.fetch_sub(1, Ordering::SeqCst);
-            self.finish(HandshakeOutcome::Closed);
+            self.finish(closed);
         }
     }
 }

@@ -35,7 +35,7 @@ function serve(t: TestContext, handle: (stream: ServerHttp2Stream, note: string)
 }
 
 function open(connection: Connection, note = ""): GrpcStream {
-  const headers = encodeHeaders({ ...grpcHeaders({ url: "http://test" }, "/Test"), note });
+  const headers = encodeHeaders({ ...grpcHeaders({ host: "test", port: 80, isSecure: false }, "/Test"), note });
   return new GrpcStream("test", (listener) => connection.call(headers, listener, 1 << 30));
 }
 

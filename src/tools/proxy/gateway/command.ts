@@ -1,7 +1,15 @@
 /** `etcd gateway start`. Its flags, checks and messages match etcd's etcdmain/gateway.go. */
-import { lookup } from "node:dns/promises";
+import { once } from "node:events";
 import { createServer, type AddressInfo, type Server } from "node:net";
-import { systemReason } from "../../../platform/base/index.js";
+import {
+  addressesOf,
+  joinHostPort,
+  splitHostPort,
+  splitUrl,
+  tryParse,
+  type HostPort,
+} from "../../../platform/base/index.js";
+import { listenTcp } from "../../../platform/native/index.js";
 import {
   command,
   CommandError,
@@ -15,9 +23,8 @@ import {
 } from "../../cli/index.js";
 import type { Command, Values } from "../../cli/index.js";
 import { discoverEndpoints } from "../discovery.js";
-import { splitHostPort, type HostPort } from "../host-port.js";
 import { ProxyStartError, type ProxyDependencies } from "../proxy-dependencies.js";
-import { addressOf, socketOptions, TcpProxy, type Remote } from "./tcp-proxy.js";
+import { socketOptions, TcpProxy, type Remote } from "./tcp-proxy.js";
 
 const flags = {
   "listen-addr": stringFlag("Accept client connections at this host:port", "127.0.0.1:23790"),
@@ -45,39 +52,39 @@ function failOnStdout(message: string): never {
 
 /** Extracts the host and port from an endpoint such as "http://host:port". */
 function remoteOf(endpoint: string): Remote {
-  const authority = /^[a-z][a-z0-9+.-]*:\/\/(?:[^/?#]*@)?([^/?#]+)/i.exec(endpoint)?.[1] ?? endpoint;
+  const authority = tryParse(splitUrl, endpoint)?.address || endpoint;
   const address = splitHostPort(authority);
   if (address === undefined) return failOnStdout(`error parsing endpoint ${quoted(authority)}`);
   return { ...address, priority: 0, weight: 0 };
 }
 
-async function addressesOf(host: string, what: string): Promise<readonly string[]> {
-  const found = host === "" ? [] : await lookup(host, { all: true }).catch(() => []);
+async function resolveOrFail(host: string, what: string): Promise<readonly string[]> {
+  const found = host === "" ? [] : await addressesOf(host).catch(() => []);
   if (found.length === 0) failOnStdout(`failed to resolve ${what} host: ${host}\n`);
-  return found.map(({ address }) => address);
+  return found;
 }
 
 /**
  * Rejects endpoints that resolve to the gateway itself, because each connection would then open another one, endlessly.
  */
 async function rejectLoops(address: string, { host, port }: HostPort, remotes: readonly Remote[]): Promise<void> {
-  const own = await addressesOf(host, "listen");
+  const own = await resolveOrFail(host, "listen");
   for (const remote of remotes) {
-    const loop = (await addressesOf(remote.host, "endpoint")).find((one) => own.includes(one));
+    const loop = (await resolveOrFail(remote.host, "endpoint")).find((one) => own.includes(one));
     if (loop === undefined || remote.port !== port) continue;
     const route = `${remote.host}:${remote.port}->${loop}:${remote.port}`;
     failOnStdout(`SRV or endpoint (${route}) should not resolve to the gateway listen addr (${address})\n`);
   }
 }
 
-function listen(address: string, { host, port }: HostPort): Promise<Server> {
-  return new Promise((resolve, reject) => {
-    const server = createServer(socketOptions);
-    server.once("error", ({ code = "", message }: NodeJS.ErrnoException) => {
-      reject(new ProxyStartError(`listen tcp ${address}: bind: ${systemReason(code, message)}`));
-    });
-    server.listen({ host, port }, () => resolve(server));
-  });
+async function listen(address: HostPort): Promise<Server> {
+  const server = createServer(socketOptions);
+  try {
+    await once(server.listen(listenTcp(address)), "listening");
+  } catch (error) {
+    throw new ProxyStartError((error as Error).message);
+  }
+  return server;
 }
 
 export function gatewayCommand({ commandLine, openLogger, ready, stopped }: ProxyDependencies): Command {
@@ -95,9 +102,9 @@ export function gatewayCommand({ commandLine, openLogger, ready, stopped }: Prox
     const own = splitHostPort(address) ?? failOnStdout(`failed to validate listen address: ${address}\n`);
     await rejectLoops(address, own, remotes);
     if (remotes.length === 0) failOnStdout("no endpoints found\n");
-    const server = await listen(address, own);
+    const server = await listen(own);
     const { address: host, port } = server.address() as AddressInfo;
-    logger.info("listening for gateway client requests", { address: addressOf({ host, port }) });
+    logger.info("listening for gateway client requests", { address: joinHostPort({ host, port }) });
     ready(logger);
     new TcpProxy(remotes, values["retry-delay"], logger).serve(server);
     await stopped;

@@ -4,8 +4,8 @@
  *
  * Runs on the main thread. Invariant: bytes pass unchanged in both directions until each side has closed its own half.
  */
-import { connect, type Server, type Socket } from "node:net";
-import { durationText, type LogFields, type Logger } from "../../../platform/base/index.js";
+import type { Server, Socket } from "node:net";
+import { dialTcp, durationText, joinHostPort, type LogFields, type Logger } from "../../../platform/base/index.js";
 
 export interface Remote {
   readonly host: string;
@@ -19,10 +19,6 @@ export interface Remote {
 const defaultRetryMs = 5 * 60_000;
 /** Stands in for weight 0, to which RFC 2782 gives a very small share. */
 const weightMin = 0.01;
-
-export function addressOf({ host, port }: Pick<Remote, "host" | "port">): string {
-  return `${host.includes(":") ? `[${host}]` : host}:${port}`;
-}
 
 export class TcpProxy {
   readonly #remotes: readonly Remote[];
@@ -41,7 +37,7 @@ export class TcpProxy {
 
   /** Serves the connections of `server`, which must allow half-open sockets. */
   serve(server: Server): void {
-    this.#logger.info("ready to proxy client requests", { endpoints: this.#remotes.map(addressOf) });
+    this.#logger.info("ready to proxy client requests", { endpoints: this.#remotes.map(joinHostPort) });
     server.on("connection", (client) => void this.#connect(client));
     const timer = setInterval(() => this.#retry(), this.#retryMs);
     server.once("close", () => clearInterval(timer));
@@ -80,7 +76,7 @@ export class TcpProxy {
           socket.destroy();
           this.#inactive.delete(remote);
           this.#picks.clear();
-          this.#logger.info("activated", { address: addressOf(remote) });
+          this.#logger.info("activated", { address: joinHostPort(remote) });
         },
         (error: unknown) =>
           this.#logger.warn("failed to activate endpoint (stay inactive for another interval)", {
@@ -92,7 +88,7 @@ export class TcpProxy {
   }
 
   #logFields(remote: Remote): LogFields {
-    return { address: addressOf(remote), interval: durationText(this.#retryMs) };
+    return { address: joinHostPort(remote), interval: durationText(this.#retryMs) };
   }
 }
 
@@ -105,11 +101,7 @@ export const socketOptions = {
 } as const;
 
 function dial({ host, port }: Remote): Promise<Socket> {
-  return new Promise((resolve, reject) => {
-    const socket = connect({ host, port, ...socketOptions });
-    socket.once("connect", () => resolve(socket));
-    socket.once("error", reject);
-  });
+  return dialTcp({ host, port, ...socketOptions });
 }
 
 function splice(client: Socket, server: Socket): void {

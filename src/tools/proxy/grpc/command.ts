@@ -1,6 +1,6 @@
 /** `etcd grpc-proxy start`: assembles and starts the proxy, following etcd's etcdmain/grpc_proxy.go. */
 import { hostname } from "node:os";
-import type { RootLogger } from "../../../platform/base/index.js";
+import { splitHostPort, splitUrl, tryParse, type HostPort, type RootLogger } from "../../../platform/base/index.js";
 import { command, type Invocation, type Command } from "../../cli/index.js";
 import { clientText, EtcdClient, tlsOptionsError, type TlsOptions } from "../../../client/index.js";
 import { grpcCodeNames } from "../../../proto/errors/index.js";
@@ -9,7 +9,6 @@ import { edgeCounters, EdgeListenError, type EdgeListener } from "../../../platf
 import { clusterRpc } from "../../../proto/index.js";
 import { listenConfig, type TlsFiles } from "../../../platform/tls/index.js";
 import { discoverEndpoints } from "../discovery.js";
-import { splitHostPort } from "../host-port.js";
 import { ProxyStartError, type ProxyDependencies } from "../proxy-dependencies.js";
 import { flags, type GrpcProxyOptions } from "./flags.js";
 import { Frontend, type ServedMethod } from "./frontend.js";
@@ -25,10 +24,10 @@ import { ProxyRegistry } from "./registration.js";
 /** grpc-go's default limit on the size of a received message. */
 const receiveBytesMax = 4 << 20;
 
-function addressOf(text: string, scheme = "tcp"): { host: string; port: number } {
+function addressOf(text: string): HostPort {
   const address = splitHostPort(text);
-  if (address === undefined) throw new ProxyStartError(`listen ${scheme}: address ${text}: missing port in address`);
-  return { host: address.host === "" ? "::" : address.host, port: address.port };
+  if (address === undefined) throw new ProxyStartError(`listen tcp: address ${text}: missing port in address`);
+  return address;
 }
 
 async function clusterClient(
@@ -172,12 +171,13 @@ function openFrontend(
   ];
   const metricsUrl = options["metrics-addr"];
   if (metricsUrl !== "") {
-    const match = /^(https?):\/\/([^/?#]*)/.exec(metricsUrl);
-    if (match === null) throw new ProxyStartError(`cannot parse ${JSON.stringify(metricsUrl)}`);
-    const isSecure = match[1] === "https";
+    const url = tryParse(splitUrl, metricsUrl);
+    if (url?.scheme !== "http" && url?.scheme !== "https")
+      throw new ProxyStartError(`cannot parse ${JSON.stringify(metricsUrl)}`);
+    const isSecure = url.scheme === "https";
     if (isSecure && files === null)
-      throw new ProxyStartError(`cannot listen on TLS for ${match[2]}: KeyFile and CertFile are not presented`);
-    listeners.push({ address: addressOf(match[2]!), grpc: false, httpSocketPath, ...(isSecure ? security : {}) });
+      throw new ProxyStartError(`cannot listen on TLS for ${url.address}: KeyFile and CertFile are not presented`);
+    listeners.push({ address: addressOf(url.address), grpc: false, httpSocketPath, ...(isSecure ? security : {}) });
   }
   try {
     return new Frontend(

@@ -1,5 +1,5 @@
 /** Validates the gRPC proxy's flags and derives its TLS settings from them. Error messages match etcd's. */
-import { openErrorText, type RootLogger } from "../../../platform/base/index.js";
+import { openErrorText, splitHostPort, type RootLogger } from "../../../platform/base/index.js";
 import type { TlsOptions } from "../../../client/index.js";
 import {
   cipherSuiteIds,
@@ -79,7 +79,7 @@ export function listenTls(options: GrpcProxyOptions, logger: RootLogger): TlsFil
 
 function selfSignedFiles(options: GrpcProxyOptions, logger: RootLogger): ReturnType<typeof autoTls> {
   const { "data-dir": dataDir, "self-signed-cert-validity": years, "listen-addr": address } = options;
-  const hostname = address.replace(/:\d*$/, "").replace(/^\[|\]$/g, "");
+  const hostname = splitHostPort(address)?.host ?? address;
   return autoTls({ dataDir, side: "proxy", hosts: [hostname], years, logger });
 }
 

@@ -5,6 +5,9 @@
 //!
 //! Each client uses one descriptor. A small part of the budget is set aside for the Unix sockets that connect HTTP/1.1
 //! clients to the HTTP server. Further HTTP/1.1 clients use channels (`channel.rs`), which are slower but need none.
+//!
+//! The listeners share most of the budget. Each also has a reserve, which it uses only while the shared part is full.
+//! So whatever the clients of one address do, an operator or a probe can still connect to another.
 
 use super::config::Tls;
 use super::state::{Client, Server};
@@ -20,8 +23,17 @@ const ACCEPTS_MAX: usize = 256;
 const RETRY_DELAY_US: u64 = 20_000;
 /// The sockets between the edge and the HTTP server may use one in this many descriptors.
 const HTTP_SOCKETS_RATIO: usize = 16;
-/// Number of descriptors reserved for the clients of metrics listeners, if there are any such listeners.
-const METRICS_DESCRIPTORS: usize = 16;
+/// Each listener's reserve is one in this many descriptors, within the following bounds.
+const RESERVE_RATIO: usize = 64;
+const RESERVE_MIN: usize = 16;
+const RESERVE_MAX: usize = 128;
+
+/// The part of the budget that a descriptor is taken from.
+#[derive(PartialEq, Eq)]
+enum Pool {
+    Shared,
+    Reserve,
+}
 
 impl Server {
     /// Returns the maximum number of Unix socket connections to the HTTP server. Each uses two descriptors.
@@ -34,23 +46,29 @@ impl Server {
         self.live_clients() - self.http2_clients <= self.http_sockets_max()
     }
 
-    /// Returns whether there is a descriptor for another client of this listener.
-    fn has_descriptor(&self, listener: usize) -> bool {
-        let shared = self.context.limits.descriptors_max - 2 * self.http_sockets_max();
-        let configs = &self.listener_configs;
-        let yields =
-            !configs[listener].is_metrics && configs.iter().any(|config| config.is_metrics);
-        let reserved = if yields {
-            METRICS_DESCRIPTORS.min(shared / 2)
-        } else {
-            0
-        };
+    /// Returns the pool that has a descriptor for another client of this listener, if any.
+    fn available_pool(&self, listener: usize) -> Option<Pool> {
+        let budget = self.context.limits.descriptors_max - 2 * self.http_sockets_max();
+        let listeners = self.reserve_used.len();
+        let reserve = (budget / RESERVE_RATIO)
+            .clamp(RESERVE_MIN, RESERVE_MAX)
+            .min(budget / 2 / listeners);
         let handshaking = self.handshakes.as_ref().map_or(0, |pool| pool.pending);
-        self.live_clients() - self.relays.len() + handshaking < shared - reserved
+        let used = self.live_clients() - self.relays.len() + handshaking;
+        let reserved: usize = self.reserve_used.iter().map(|used| reserve - used).sum();
+        if used + reserved < budget {
+            return Some(Pool::Shared);
+        }
+        (self.reserve_used[listener] < reserve).then_some(Pool::Reserve)
     }
 
-    /// Called when a client disconnects. Resumes accepting if the limit had been reached.
-    pub(super) fn on_descriptors_freed(&mut self) {
+    /// Returns a closed connection's descriptor to its listener's reserve, or else to any reserve that is not full.
+    /// Resumes accepting if the limit had been reached.
+    pub(super) fn release_descriptor(&mut self, listener: usize) {
+        let (before, from_own) = self.reserve_used.split_at_mut(listener);
+        if let Some(used) = from_own.iter_mut().chain(before).find(|used| **used > 0) {
+            *used -= 1;
+        }
         if std::mem::take(&mut self.at_descriptor_limit) {
             self.retry_at = Some(self.context.now);
         }
@@ -89,12 +107,15 @@ impl Server {
             return;
         }
         for _ in 0..ACCEPTS_MAX {
-            if !self.has_descriptor(index) {
+            let Some(pool) = self.available_pool(index) else {
                 self.at_descriptor_limit = true;
                 return;
-            }
+            };
             match self.listeners[index].as_ref().expect("listening").accept() {
-                Ok((socket, remote)) => self.on_accepted(index, socket, remote),
+                Ok((socket, remote)) => {
+                    self.reserve_used[index] += usize::from(pool == Pool::Reserve);
+                    self.on_accepted(index, socket, remote);
+                }
                 Err(error) => match error.kind() {
                     std::io::ErrorKind::WouldBlock => return,
                     std::io::ErrorKind::Interrupted | std::io::ErrorKind::ConnectionAborted => {}
@@ -135,11 +156,10 @@ impl Server {
                         client.common_name,
                     );
                 }
-                HandshakeOutcome::Admitted(_) | HandshakeOutcome::Closed => {
-                    self.on_descriptors_freed()
-                }
+                HandshakeOutcome::Admitted(client) => self.release_descriptor(client.listener),
+                HandshakeOutcome::Closed { listener } => self.release_descriptor(listener),
                 HandshakeOutcome::Rejected(rejected) => {
-                    self.on_descriptors_freed();
+                    self.release_descriptor(rejected.listener);
                     self.report_rejection(&rejected);
                 }
             }
@@ -179,6 +199,7 @@ impl Server {
             .register(&self.registry, self.token(slot, Side::Client))
             .is_err()
         {
+            self.release_descriptor(listener);
             return self.free.push(slot);
         }
         // Data that arrived with the end of the TLS handshake is already buffered, so no poll event will announce it.

@@ -15,7 +15,7 @@ pub struct ListenerConfig {
     pub http_path: Option<PathBuf>,
     /// With TLS, whether a client's certificate must be valid for the address that it connects from.
     pub checks_hosts: bool,
-    /// Whether this listener serves only metrics and health checks. Some file descriptors are reserved for its clients.
+    /// Whether this listener serves only metrics and health checks.
     pub is_metrics: bool,
 }
 

@@ -133,6 +133,8 @@ pub struct Server {
     pub(super) http2_clients: usize,
     /// Whether accepting is paused because the file descriptor limit has been reached.
     pub(super) at_descriptor_limit: bool,
+    /// For each listener, the number of its reserved descriptors that are in use (see `admission.rs`).
+    pub(super) reserve_used: Vec<usize>,
     /// The first poll token that belongs to a client.
     client_tokens: usize,
     pub(super) close_at: Option<u64>,
@@ -158,6 +160,7 @@ impl Server {
     ) -> Server {
         Server {
             client_tokens: 1 + listeners.len(),
+            reserve_used: vec![0; listeners.len()],
             registry,
             listeners: listeners.into_iter().map(Some).collect(),
             listener_configs,
@@ -261,11 +264,12 @@ impl Server {
         }
         if let Socket::Relay(tunnel) = &client.socket {
             self.relay_ended(tunnel);
+        } else {
+            self.release_descriptor(client.listener);
         }
         self.context.large_requests.forget(slot);
         self.freed.push(slot);
         self.update_connection_count();
-        self.on_descriptors_freed();
     }
 }
 

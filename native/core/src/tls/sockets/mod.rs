@@ -19,10 +19,9 @@ use crate::tls::{
 use mio::event::Event;
 use mio::{Events, Poll, Token, Waker};
 use rustls::pki_types::ServerName;
-use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, Type};
+use socket2::SockRef;
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read};
-use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -34,9 +33,9 @@ pub use crate::tls::{DialConfig, Rejected};
 
 /// Maximum number of connections. Further clients wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 1024;
-/// Maximum number of dials in flight. Further dials fail.
-const DIALS_MAX: usize = 64;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of dials in flight. Further dials fail. It exceeds the size of a peer's connection pool, which a burst
+/// of lease renewals fills at once.
+const DIALS_MAX: usize = 256;
 /// Delay before retrying to accept, while at the connection limit or out of file descriptors.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const BUFFER_BYTES: usize = 64 << 10;
@@ -119,7 +118,7 @@ pub struct Destination {
     /// The host that the server's certificate must be valid for.
     pub server_name: String,
     /// The source address to bind to, if any.
-    pub local: Option<IpAddr>,
+    pub local: Option<String>,
 }
 
 impl TlsSockets {
@@ -173,9 +172,14 @@ impl TlsSockets {
     }
 
     /// Opens a listener and returns its bound address. With `checks_hosts`, a client's certificate must match its
-    /// address.
-    pub fn listen(&self, address: &Address, checks_hosts: bool) -> Result<String, ListenError> {
-        let listener = Listener::open(address, false)?;
+    /// address. With `shared`, other processes may listen on the same address.
+    pub fn listen(
+        &self,
+        address: &Address,
+        shared: bool,
+        checks_hosts: bool,
+    ) -> Result<String, ListenError> {
+        let listener = Listener::open(address, shared)?;
         let bound = listener.local_address();
         self.shared.send_to_pump(PumpItem::Listener(OpenListener {
             listener,
@@ -311,11 +315,11 @@ fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, Fai
     let (target, socket) = match address {
         Address::Tcp { host, port } if host.contains(':') => (
             format!("tcp [{host}]:{port}"),
-            connect_tcp(host, *port, *local),
+            connect_tcp(host, *port, local.as_deref()),
         ),
         Address::Tcp { host, port } => (
             format!("tcp {host}:{port}"),
-            connect_tcp(host, *port, *local),
+            connect_tcp(host, *port, local.as_deref()),
         ),
         Address::Unix(path) => (
             format!("unix {}", path.display()),
@@ -338,28 +342,8 @@ fn connect_error_text(error: &io::Error) -> String {
     }
 }
 
-fn connect_tcp(host: &str, port: u16, local: Option<IpAddr>) -> io::Result<Socket> {
-    let mut failure = io::Error::new(ErrorKind::NotFound, "no such host");
-    let addresses = crate::sys::dns::addresses_of(host)
-        .map_err(|error| io::Error::other(format!("lookup {host}: {error}")))?;
-    for address in addresses {
-        match connect_to(SocketAddr::new(address, port), local) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-fn connect_to(address: SocketAddr, local: Option<IpAddr>) -> io::Result<Socket> {
-    let domain = Domain::for_address(address);
-    let socket = RawSocket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
-    if let Some(local) = local {
-        socket.bind(&SocketAddr::new(local, 0).into())?;
-    }
-    socket.connect_timeout(&address.into(), CONNECT_TIMEOUT)?;
-    socket.set_nonblocking(true)?;
-    let stream = mio::net::TcpStream::from_std(socket.into());
+fn connect_tcp(host: &str, port: u16, local: Option<&str>) -> io::Result<Socket> {
+    let stream = crate::sys::dial::connect(host, port, local)?;
     prepare(&stream);
     Ok(Socket::Tcp(stream))
 }
@@ -529,7 +513,7 @@ impl Pump {
         let outcomes = self.handshakes.as_mut().map(HandshakePool::take_outcomes);
         for outcome in outcomes.into_iter().flatten() {
             match outcome {
-                HandshakeOutcome::Closed => {}
+                HandshakeOutcome::Closed { .. } => {}
                 HandshakeOutcome::Rejected(rejected) => {
                     self.shared
                         .push_event(|socket_events| socket_events.rejected.push(*rejected));

@@ -3,6 +3,7 @@
 use super::*;
 use crate::peer::PeerSockets;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, channel};
 
 const CA: &[u8] = include_bytes!("../testdata/ca.pem");
@@ -53,7 +54,7 @@ impl Harness {
             host: "127.0.0.1".into(),
             port: 0,
         };
-        let bound = sockets.listen(&address, true).expect("a free port");
+        let bound = sockets.listen(&address, false, true).expect("a free port");
         let port = bound.parse::<SocketAddr>().expect("an address").port();
         Harness {
             sockets,
