@@ -54,7 +54,8 @@ async function limitedCluster(t: TestContext, size: number): Promise<{ cluster: 
   let peak = 0;
   const sampler = setInterval(() => {
     try {
-      for (const { member } of cluster.members) peak = Math.max(peak, anonymousMemoryBytes(member!.pid));
+      for (const { member } of cluster.members)
+        if (member !== null) peak = Math.max(peak, anonymousMemoryBytes(member.pid));
     } catch {
       // The member has exited.
       peak = Infinity;
@@ -179,28 +180,40 @@ test("three members with 256 MiB survive saturating puts while one catches up", 
   assertWithinLimit(t, peakBytes());
 });
 
-test("puts are rejected while the key index is full, and resume after a compaction", { skip }, async (t) => {
-  const { cluster, peakBytes } = await limitedCluster(t, 1);
-  const port = cluster.members[0]!.clientPort;
-  let keys = 0;
-  const putKeys = (): Promise<GrpcReply> => {
-    const put = () => ({
-      request: { case: "requestPut" as const, value: { key: Buffer.from(`key/${keys++}`.padEnd(1000, "x")) } },
-    });
-    return callOnce(port, "Txn", encodeTxnRequest({ success: Array.from({ length: 128 }, put) }));
-  };
-  let reply = await putKeys();
-  while (reply.status === 0 && keys < 200_000) reply = await putKeys();
-  assert.equal(reply.status, resourceExhausted);
-  assert.match(reply.message, /database space exceeded: the key index is too large/);
-  assert.ok(keys > 25_000, `only ${keys} keys fit`);
+test(
+  "puts are rejected while the key index is full, also after a restart, and resume after a compaction",
+  { skip },
+  async (t) => {
+    const { cluster, peakBytes } = await limitedCluster(t, 1);
+    const member = cluster.members[0]!;
+    const port = member.clientPort;
+    let keys = 0;
+    const putKeys = (): Promise<GrpcReply> => {
+      const put = () => ({
+        request: { case: "requestPut" as const, value: { key: Buffer.from(`key/${keys++}`.padEnd(1000, "x")) } },
+      });
+      return callOnce(port, "Txn", encodeTxnRequest({ success: Array.from({ length: 128 }, put) }));
+    };
+    let reply = await putKeys();
+    while (reply.status === 0 && keys < 200_000) reply = await putKeys();
+    assert.equal(reply.status, resourceExhausted);
+    assert.match(reply.message, /database space exceeded: the key index is too large/);
+    assert.ok(keys > 25_000, `only ${keys} keys fit`);
 
-  await callAt(port, "KV/DeleteRange", { key: base64("key/1"), range_end: base64("key/2") });
-  const { header } = await callAt(port, "KV/DeleteRange", { key: base64("key/2"), range_end: base64("key0") });
-  await callAt(port, "KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
-  await until(async () => (await putKeys()).status === 0, "puts are accepted again");
-  assertWithinLimit(t, peakBytes());
-});
+    const stopping = member.member!;
+    member.member = null;
+    await stopping.stop();
+    await member.relaunch().ready();
+    // A rebuilt index can be slightly smaller.
+    await until(async () => /key index is too large/.test((await putKeys()).message), "puts are rejected again");
+    const { header } = await callAt(port, "KV/DeleteRange", { key: base64("key/"), range_end: base64("key0") });
+    await callAt(port, "KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+    const put = await member.callWithRetry("KV/Put", { key: base64("any") });
+    await callAt(port, "KV/Compact", { revision: (put["header"] as { revision: string }).revision, physical: true });
+    for (let i = 0; i < 20; i++) await until(async () => (await putKeys()).status === 0, "puts are accepted again");
+    assertWithinLimit(t, peakBytes());
+  },
+);
 
 async function launch(
   t: TestContext,

@@ -266,6 +266,31 @@ test("a checkpoint is used after compactions, but not once a compaction has remo
   await member.backend.close();
 });
 
+for (const retained of [0, 1])
+  test(`keys do not return from a checkpoint after a compaction ${retained ? "at" : "above"} its revision`, async (t) => {
+    const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
+    member.onYield = () => {};
+    const { store, leases } = member.opened;
+    leases.grant(1, 0, 100);
+    member.putKeys(5000, 1);
+    member.revoke(1);
+    member.apply(1);
+    member.putKeys(1);
+    await member.checkpointer.end();
+    const bytesBefore = store.indexUsedBytes;
+    member.putKeys(1);
+    await member.compact(Infinity, retained);
+    const { backend, dbPath } = member;
+    await backend.flush();
+    const checkpoint = await loadCheckpoint(new DiskCheckpointFile(dbPath), mvcc, silentLogger);
+    // The verification would compact the index.
+    const options = { backend, mvcc, leaseTtlMin: 2, hashBasis: 1, checkpoint, verifies: false, logger: silentLogger };
+    const loaded = await openStore(options);
+    await backend.close();
+    assert.ok(loaded.checkpointRevision > 0);
+    assert.ok(loaded.store.indexUsedBytes < bytesBefore / 10, `${loaded.store.indexUsedBytes} of ${bytesBefore}`);
+  });
+
 test("a checkpoint from before a compaction yields the same hash as the records", async (t) => {
   const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   member.onYield = () => {};

@@ -9,8 +9,14 @@
 import { requestCost, type ApplyProgress } from "../../apply/index.js";
 import type { Logger } from "../../platform/base/index.js";
 
+/**
+ * The limit is this much higher while the store is compacted at its current revision. Keys that were deleted at that
+ * revision stay in the index until a compaction at a later one, and only a write can create that revision.
+ */
+const compactedFactor = 1.5;
+
 interface KeyIndexGuardOptions {
-  readonly progress: Readonly<Pick<ApplyProgress, "keyIndexBytes">>;
+  readonly progress: Readonly<Pick<ApplyProgress, "keyIndexBytes" | "revision" | "compactRevision">>;
   readonly bytesMax: number;
   readonly logger: Logger;
 }
@@ -29,7 +35,8 @@ export class KeyIndexGuard {
    */
   rejects(field: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { progress, bytesMax, logger } = this.#options;
-    const isFull = progress.keyIndexBytes >= bytesMax;
+    const factor = progress.compactRevision === progress.revision ? compactedFactor : 1;
+    const isFull = progress.keyIndexBytes >= factor * bytesMax;
     if (isFull !== this.#isFull) {
       this.#isFull = isFull;
       const fields = { "key-index-bytes": progress.keyIndexBytes, "max-key-index-bytes": bytesMax };

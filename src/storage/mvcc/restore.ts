@@ -18,6 +18,8 @@ import { KeyValueReader } from "./key-value.js";
 
 /** Limits on the records read in one time slice, which takes a few milliseconds. */
 const slice = { records: 1_000, bytes: 4 << 20 } as const;
+/** Number of keys compacted in one time slice. */
+const sliceKeys = 10_000;
 
 class IndexBuilder implements RecordVisitor {
   readonly #index: KeyIndex;
@@ -85,11 +87,20 @@ export async function restoreFrom(
   index.adopt(checkpoint.index);
   if (keyLeases !== undefined) await checkpoint.attach(index, keyLeases, yieldNow);
   const { revision, records } = checkpoint;
+  // The checkpoint can predate the last compaction. If possible, free that memory before newer records need it.
+  const compacted = readCompactRevision(backend, metaKey.finishedCompactRevision);
+  if (compacted > 0 && compacted <= revision) await compactIndex(index, compacted, options);
   const { count, sum, lastMain } = await addRecords(index, options, revision);
   const all = backend.writtenDigest?.();
   if (all?.count !== records.count + count || all.sum !== (records.sum + sum) % checksumsModulus)
     throw new CheckpointError("the database holds other records: it was replaced, or compacted beyond the checkpoint");
+  if (compacted > revision) await compactIndex(index, compacted, options);
   return lastMain;
+}
+
+async function compactIndex(index: KeyIndex, revision: number, options: HistoryOptions): Promise<void> {
+  const scan = index.compaction(revision);
+  while (scan.step(sliceKeys)) await options.yield();
 }
 
 /** Adds the `key` bucket's records above revision `after` to the key index. */
