@@ -112,6 +112,14 @@ test("a key's old revisions count, a restart keeps the restriction, and a second
   assert.equal(await flood(client, (i) => `second${i}`, 80), null);
   assert.equal(await flood(client, (i) => `second${i}`, 1000), noSpace);
   assert.notDeepEqual(await alarmsOf(member), []);
+
+  await member.member!.stop();
+  await member.relaunch().ready();
+  const { header } = await member.call("KV/DeleteRange", { key: base64("second"), range_end: base64("secone") });
+  await member.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+  await member.call("Maintenance/Defragment");
+  await member.call("Maintenance/Alarm", { action: 2, memberID: await member.id(), alarm: 1 });
+  await member.callWithRetry("KV/Put", { key: base64("run8status") });
 });
 
 test("deleting a flood of long keys at once does not use the reserve", async (t) => {

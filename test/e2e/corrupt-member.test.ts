@@ -59,4 +59,10 @@ test("raises CORRUPT for a member whose data differs, and a peer with the initia
   const checking = second.launch(ours, "", "new", ["--feature-gates=InitialCorruptCheck=true"]);
   assert.equal((await checking.exited).code, 1);
   assert.ok(checking.log.some((line) => line.includes("found data inconsistency with peers")));
+
+  await second.relaunch().waitForLog("ready to serve client requests");
+  await assert.rejects(second.call("KV/Put", { key }), /corrupt cluster/);
+  await cluster.remove(etcdMember);
+  await second.call("Maintenance/Alarm", { action: 2, memberID: id, alarm: 2 });
+  await second.call("KV/Put", { key });
 });

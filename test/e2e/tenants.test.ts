@@ -52,6 +52,9 @@ test("a quota and a rate set through one member are enforced on all, also after 
     return (await readMetric(second.clientPort, delayed)) > 0;
   }, "three puts arrive within one second");
   assert.equal(await ctl(second, "rate", "delete", "slow/"), "Rate of slow/ deleted\n");
+  await assert.rejects(put(second, "a/3"), /have a quota of 3 keys/);
+  await second.call("KV/DeleteRange", { key: base64("a/0") });
+  await put(second, "a/3");
 });
 
 test("a greedy tenant does not disrupt another tenant's leases and watches", async (t) => {

@@ -197,6 +197,8 @@ extendedTest("two members that differ both stop serving, until the third shows w
     await member.member!.waitForLog("no quorum confirms its data");
     await assert.rejects(member.call("KV/Range", allKeys), /has diverged/);
   }
+  await stop(a);
+  await a.relaunch().waitForLog("no quorum confirms its data");
   await restart(b);
   await quarantined(c);
   assert.deepEqual(await keysOf(a), ["key"]);

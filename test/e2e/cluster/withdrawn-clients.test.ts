@@ -122,6 +122,25 @@ test("a drained member reports its state, and only an administrator can change i
   );
 });
 
+test("a restart ends a drain, and a withdrawn member that has restarted returns once its links work", async (t) => {
+  const network = new FaultyNetwork();
+  const [a, b, c] = await start(t, ["--withdraw-when-isolated"], { network });
+  await drain(a);
+  await a.member!.kill();
+  await a.relaunch().ready();
+  await until(async () => (await get(a, "/readyz")) === "200 ok", "the drain has ended");
+  for (const { peerUrl } of [b, c]) {
+    network.cut(a.peerUrl, peerUrl);
+    network.cut(peerUrl, a.peerUrl);
+  }
+  await a.member!.waitForLog("withdrew from service");
+  await a.member!.kill();
+  await a.relaunch().waitForLog("became pre-candidate");
+  network.heal();
+  await a.callWithRetry("KV/Put", { key: base64("key") });
+  await until(async () => (await get(a, "/readyz")) === "200 ok", "the member returns");
+});
+
 test("the library, etcdctl and the proxy leave a drained member, unless it is their only endpoint", async (t) => {
   const [a, b] = await start(t);
   const [clientPort = 0] = await freePorts(1);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { base64, callAt, Cluster, etcdTest, test, until, type JsonObject } from "../../support/index.js";
+import { blocksOf } from "../cluster/operator.js";
 import { asMember, etcdctl, etcdutl, etcdutlError, ours, Site, succeed } from "./harness.js";
 
 const quotaBytes = 4_000_000;
@@ -47,14 +48,24 @@ test("large values fit after a restore, a defragmentation, a compaction and a re
   await assertWritable((await site.start(ours, ...flags)).port);
 });
 
-test("large values still raise NOSPACE at the quota", async (t) => {
-  const { port } = await (await Site.create(t)).start(ours, ...flags, "--backend-batch-limit=1");
+test("large values still raise NOSPACE at the quota, and the manual's steps end it after a restart", async (t) => {
+  const cluster = await Cluster.start([ours], [...flags, "--backend-batch-limit=1"]);
+  t.after(() => cluster.stop());
+  const member = cluster.members[0]!;
+  const port = member.clientPort;
   await fill(port);
   await assertWritable(port);
   await assert.rejects(
     until(() => fill(port).then(() => false), "the quota is reached"),
     /database space exceeded/,
   );
+  await member.member!.kill();
+  await member.relaunch().ready();
+  await assert.rejects(fill(port), /database space exceeded/);
+  const [steps] = await blocksOf("disk.md", "sh", "Database quota exceeded");
+  const command = `unset ETCDCTL_COMMAND_TIMEOUT; etcdctl() { "$0" --endpoints=127.0.0.1:${port} "$@"; }`;
+  await succeed("sh", "-ec", `${command}\netcdctl del --prefix k\n${steps}`, etcdctl);
+  await assertWritable(port);
 });
 
 etcdTest("large values fit after replication, snapshots from either server, and a conversion", async (t, { etcd }) => {
