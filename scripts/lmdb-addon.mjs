@@ -40,10 +40,23 @@ const edits = [
   { from: "free(env->me_txn0);", text: "free_space_close(env);" },
 ];
 
+/** The changes to env.cpp, which make `free_space_measure` a method of the environment. */
+const bindingEdits = [
+  { from: "void EnvWrap::setupExports(", text: 'extern "C" int free_space_measure(MDB_env *, double *, size_t);' },
+  {
+    from: 'exports.Set("Env", EnvClass);',
+    text: `EnvClass.Get("prototype").As<Object>().Set("measureFreeSpace", Function::New(env, [](const CallbackInfo &call) {
+        MDB_env *opened = Unwrap(call.This().As<Object>())->env;
+        Float64Array bytes = call[0].As<Float64Array>();
+        return Number::New(call.Env(), opened ? free_space_measure(opened, bytes.Data(), bytes.ElementLength()) : EBADF);
+      }));`,
+  },
+];
+
 function onlyIndexOf(source, text) {
   const index = source.indexOf(text);
   if (index !== -1 && index === source.lastIndexOf(text)) return index;
-  throw new Error(`lmdb's mdb.c must contain ${JSON.stringify(text)} exactly once`);
+  throw new Error(`lmdb's source must contain ${JSON.stringify(text)} exactly once`);
 }
 
 const edited = (source, { from, to = from, text }) =>
@@ -77,6 +90,10 @@ export function prepareLmdbAddon(directory) {
   const cppSources = readdirSync(join(lmdb, "src")).filter((name) => name.endsWith(".cpp"));
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, "mdb.c"), edits.reduce(edited, readFileSync(join(liblmdb, "mdb.c"), "utf8")));
+  writeFileSync(
+    join(directory, "env.cpp"),
+    bindingEdits.reduce(edited, readFileSync(join(lmdb, "src", "env.cpp"), "utf8")),
+  );
   // As one unit, they compile several times faster.
   writeFileSync(
     join(directory, "addon.cpp"),

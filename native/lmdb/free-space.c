@@ -288,3 +288,34 @@ static void free_space_close(MDB_env *env) {
   free(space);
   env->me_free_space = NULL;
 }
+
+static void count_runs(const FreeSpace *space, size_t page_bytes, double *bytes, size_t class_count) {
+  pgno_t end = space->region_count * REGION_PAGES;
+  for (pgno_t first = 0, length = 0; (first = find_page(space, first + length, end, 1)) < end;) {
+    length = find_page(space, first, end, 0) - first;
+    for (size_t i = 0, pages = 1; i < class_count && pages <= length; i++, pages *= 2) {
+      /* Only a rest that is shorter than the allocation can stay unused. */
+      bytes[i] += (length - (pages - 1)) * page_bytes;
+    }
+  }
+}
+
+/*
+ * Adds to each `bytes[i]` how much later transactions can take without growing the file, if no allocation exceeds 2^i
+ * pages. It builds its own bitmap from the last commit, so any thread may call it.
+ */
+int free_space_measure(MDB_env *env, double *bytes, size_t class_count) {
+  MDB_txn *txn;
+  int error = mdb_txn_begin(env, NULL, MDB_RDONLY, &txn);
+  if (error) return error;
+  FreeSpace space = {0};
+  MDB_cursor cursor;
+  mdb_cursor_init(&cursor, txn, FREE_DBI, NULL);
+  error = read_regions(&space, &cursor);
+  if (!error) error = merge_lists(&space, &cursor);
+  if (!error) count_runs(&space, env->me_psize, bytes, class_count);
+  free(space.bitmap);
+  free(space.regions);
+  mdb_txn_abort(txn);
+  return error;
+}

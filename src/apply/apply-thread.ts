@@ -299,6 +299,9 @@ export class ApplyThread {
         this.#dependencies.post({ type: "sizes", sizes });
         return false;
       }
+      case "reusable":
+        if (!this.#failed) this.#dependencies.post({ type: "reusable", space: this.#backend.reusableSpace?.() ?? [] });
+        return false;
       case "rootHash":
         this.#dependencies.post({ type: "rootHash", hash: this.#auth.userOf("root")?.password ?? new Uint8Array(0) });
         return false;

@@ -309,7 +309,7 @@ export class MemberProcess {
     if (message.type === "fatal") return this.#applyFailed(message);
     if (message.type === "samples") return checker.sampled(this.member, message.samples);
     const { type } = message;
-    if (type === "log" || type === "metrics" || type === "stopped") return;
+    if (type === "log" || type === "metrics" || type === "stopped" || type === "reusable") return;
     if (type === "flushed" || type === "hashes" || type === "sizes" || type === "rootHash") return;
     const isChange = message.type === "confChange" || message.type === "jointChange";
     if (isChange) checker.confChanged(this.member, message);

@@ -5,7 +5,7 @@
 import type { DowngradeInfo, Member } from "../../state/membership/index.js";
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
-import type { BackendSizes, CopyPace } from "../../storage/backend/index.js";
+import type { BackendSizes, ReusableSpace, CopyPace } from "../../storage/backend/index.js";
 import type { KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
 import type { ProfileRequest } from "../../platform/base/index.js";
@@ -286,6 +286,7 @@ export type FromApply =
   | { readonly type: "samples"; readonly samples: readonly StateSample[] }
   | { readonly type: "rootHash"; readonly hash: Uint8Array }
   | { readonly type: "sizes"; readonly sizes: DatabaseSizes }
+  | { readonly type: "reusable"; readonly space: ReusableSpace }
   /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
   /**
@@ -328,6 +329,8 @@ export type ToApply =
   | { readonly type: "keptHashes"; readonly id: number }
   /** Requests the current sizes of the database, and its growth unless `restriction` is undefined. The response is "sizes". */
   | { readonly type: "sizes"; readonly restriction: Restriction | null | undefined }
+  /** Requests the free pages of the database. The response is "reusable". */
+  | { readonly type: "reusable" }
   /** Requests the samples of the replicated state. The response is "samples". */
   | { readonly type: "samples" }
   /** Requests the hash of root's password. The response is "rootHash". */

@@ -9,8 +9,9 @@
  */
 import { stat, statfs } from "node:fs/promises";
 import { allocateAfterEnd } from "../../platform/native/index.js";
-import { volumeSpaceAsync, type VolumeSpace } from "../../storage/backend/index.js";
+import { volumeShares, volumeSpaceAsync, type ReusableSpace, type VolumeSpace } from "../../storage/backend/index.js";
 import type { Wal } from "../../storage/wal/index.js";
+import type { ApplyClient } from "../requests/apply-client.js";
 import type { MemberPaths } from "./member-paths.js";
 
 /** The unit of `Stats.blocks`. */
@@ -22,6 +23,8 @@ const copyOnWriteTypes = new Set([0x9123683e, 0x2fc12fc1, 0xca451a4e]);
 export interface VolumesUsage extends VolumeSpace {
   /** Size of the database's reserve. */
   readonly reservedBytes: number;
+  /** The database's free pages. They are measured only while free space is scarce. */
+  readonly reusable: ReusableSpace;
   readonly walFreeBytes: number;
   readonly isOneVolume: boolean;
 }
@@ -29,11 +32,19 @@ export interface VolumesUsage extends VolumeSpace {
 export class DataVolumes {
   readonly #paths: Pick<MemberPaths, "dbPath" | "walDir">;
   readonly #wal: Pick<Wal, "isSpaceLow">;
+  readonly #apply: Pick<ApplyClient, "reusableSpace">;
+  /** Whether the last attempt to enlarge the reserve failed, which can be due to a disk quota. */
+  #isReserveDenied = false;
   #isCopyOnWrite: boolean | undefined;
 
-  constructor(paths: Pick<MemberPaths, "dbPath" | "walDir">, wal: Pick<Wal, "isSpaceLow">) {
+  constructor(
+    paths: Pick<MemberPaths, "dbPath" | "walDir">,
+    wal: Pick<Wal, "isSpaceLow">,
+    apply: Pick<ApplyClient, "reusableSpace">,
+  ) {
     this.#paths = paths;
     this.#wal = wal;
+    this.#apply = apply;
   }
 
   async usage(): Promise<VolumesUsage> {
@@ -43,8 +54,13 @@ export class DataVolumes {
     const isOneVolume = (await stat(walDir)).dev === dev;
     const space = await volumeSpaceAsync(dbPath);
     const walSpace = isOneVolume ? space : await volumeSpaceAsync(walDir);
+    const isScarce = this.#isReserveDenied || space.freeBytes < volumeShares(space.volumeBytes).headroomBytes;
+    const reusable = isScarce && !this.#isCopyOnWrite ? await this.#apply.reusableSpace() : [];
+    // In a sparse copy of the file, free pages may have no blocks.
+    const holeBytes = Math.max(0, size - blocks * blockBytes);
     return {
       ...space,
+      reusable: reusable.map((bytes) => Math.max(0, bytes - holeBytes)),
       reservedBytes: this.#isCopyOnWrite ? 0 : Math.max(0, blocks * blockBytes - size),
       // A user's disk quota shows only in the WAL's failure to allocate a segment.
       walFreeBytes: this.#wal.isSpaceLow ? 0 : walSpace.freeBytes,
@@ -54,6 +70,7 @@ export class DataVolumes {
 
   /** Enlarges the reserve to `bytes`. Resolves to false if the disk is full. */
   async reserve(bytes: number): Promise<boolean> {
-    return this.#isCopyOnWrite === true || allocateAfterEnd(this.#paths.dbPath, bytes);
+    this.#isReserveDenied = this.#isCopyOnWrite !== true && !(await allocateAfterEnd(this.#paths.dbPath, bytes));
+    return !this.#isReserveDenied;
   }
 }

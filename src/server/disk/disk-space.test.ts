@@ -74,7 +74,7 @@ test("entries count twice until the database has flushed them, and a peer's may 
   let index = 0;
   while (space.admitWrite(mib)) space.appended(entry(++index, mib));
   assert.deepEqual([index, space.isLow], [10, true]);
-  while (space.admitEntries(mib)) space.appended(entry(++index, mib));
+  while (space.admitEntries([entry(0, mib)])) space.appended(entry(++index, mib));
   assert.equal(index, 16);
   await nextTurn();
   disk.flushedIndex = 16;
@@ -91,7 +91,10 @@ test("without space for a segment, the disk is low only once the WAL's own segme
   await disk.space.poll();
   assert.deepEqual([disk.space.admitWrite(mib), disk.space.walReleaseIndex], [true, 7]);
   assert.equal(disk.space.admitWrite(2 * mib), false);
-  assert.deepEqual([disk.space.admitEntries(2 * mib), disk.space.admitEntries(mib)], [true, false]);
+  assert.deepEqual(
+    [disk.space.admitEntries([entry(0, 2 * mib)]), disk.space.admitEntries([entry(0, mib)])],
+    [true, false],
+  );
 });
 
 test("requests that never reach the WAL reserve space only briefly", async () => {
@@ -115,4 +118,19 @@ test("a failed poll changes nothing, and a hung disk is queried only once", asyn
   void space.poll();
   void space.poll();
   assert.equal(queries, 1);
+});
+
+test("free pages are space, but only while every entry in flight fits their runs", async () => {
+  const disk = Object.assign(new FakeDisk(0), { reusable: [100 * mib, 50 * mib] });
+  const { space } = disk;
+  await space.poll();
+  assert.deepEqual([space.admitWrite(8000), space.admitWrite(9000)], [true, false]);
+  await space.poll();
+  assert.equal(space.isLow, false);
+  space.appended(entry(1, 9000));
+  for (let i = 0; i < 3; i++) await space.poll();
+  assert.equal(space.isLow, true);
+  disk.flushedIndex = 1;
+  await space.poll();
+  assert.equal(space.isLow, false);
 });

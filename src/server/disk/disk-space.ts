@@ -4,12 +4,13 @@
  *
  * Another program can take the volume's free space at any time. Entries in flight are therefore covered by space that
  * the member has already allocated: the WAL's segments, and a reserve after the end of the database file, which each
- * poll replenishes. The disk is low when the free and the allocated space together are nearly used up.
+ * poll replenishes. The disk is low when the free space, the allocated space and the free pages inside the database
+ * together are nearly used up.
  *
  * Thread: main.
  */
 import type { EntryBatch } from "../../platform/base/index.js";
-import { volumeShares } from "../../storage/backend/index.js";
+import { reusableBytesFor, volumeShares } from "../../storage/backend/index.js";
 import type { Wal } from "../../storage/wal/index.js";
 import type { DataVolumes, VolumesUsage } from "./data-volumes.js";
 
@@ -30,7 +31,9 @@ const groupBytes = 64 << 10;
 
 /** The space that must remain, in multiples of the floor. */
 const Margin = {
-  /** To store any entry that a peer sends. The rest is for this member's alarm, deletes and compactions. */
+  /** To store a peer's entry while NOSPACE is needed. The alarm, deletes and compactions then depend on this member. */
+  Recovery: 1 / 8,
+  /** To store any entry that a peer sends. */
   Peer: 1 / 4,
   /** To accept a client's write. With less, the disk is low. */
   Client: 1,
@@ -59,12 +62,13 @@ export class DiskSpace {
     volumeBytes: Infinity,
     freeBytes: Infinity,
     reservedBytes: 0,
+    reusable: [],
     walFreeBytes: Infinity,
     isOneVolume: true,
   };
   #shares = volumeShares(Infinity);
   /** Groups of entries that the database may not have flushed yet, in log order. */
-  #unflushed: { lastIndex: number; bytes: number }[] = [];
+  #unflushed: { lastIndex: number; bytes: number; largestBytes: number }[] = [];
   /** Bytes of unflushed entries at the last poll, and bytes appended since then. */
   #unflushedAtPoll = 0;
   #appendedSincePoll = 0;
@@ -77,6 +81,9 @@ export class DiskSpace {
    */
   #admitted = 0;
   #admittedBeforePoll = 0;
+  /** Size of the largest entry or request in flight, and of the largest one since the last poll. */
+  #largestBytes = 0;
+  #largestSincePoll = 0;
 
   constructor(options: DiskSpaceOptions) {
     this.#options = options;
@@ -109,15 +116,20 @@ export class DiskSpace {
   }
 
   /** Records entries that were appended to the WAL and will be written to the database. */
-  appended({ lastIndex, bytes }: EntryBatch): void {
+  appended(batch: EntryBatch): void {
+    const { lastIndex, bytes } = batch;
+    const largestBytes = largestEntryBytes(batch);
+    this.#noteSize(largestBytes);
     this.#admitted = this.#admittedBeforePoll = 0;
     this.#appendedSincePoll += bytes.length;
     this.#walBytesSincePoll += bytes.length + appendOverheadBytes;
     const group = this.#unflushed.at(-1);
-    if (group === undefined || group.bytes >= groupBytes) this.#unflushed.push({ lastIndex, bytes: bytes.length });
+    if (group === undefined || group.bytes >= groupBytes)
+      this.#unflushed.push({ lastIndex, bytes: bytes.length, largestBytes });
     else {
       group.lastIndex = lastIndex;
       group.bytes += bytes.length;
+      group.largestBytes = Math.max(group.largestBytes, largestBytes);
     }
     this.#pollIfDue();
   }
@@ -128,21 +140,35 @@ export class DiskSpace {
    */
   admitWrite(bytes: number, heldBytes = 0): boolean {
     this.#check(bytes + Math.max(0, heldBytes - this.#admitted - this.#admittedBeforePoll));
-    if (!this.#isLow) this.#admitted += bytes;
-    return !this.#isLow;
-  }
-
-  /** Like `admitWrite`, for a peer's entries. They are admitted on a low disk too, for as long as that is safe. */
-  admitEntries(bytes: number): boolean {
-    this.#check(bytes);
-    if (this.#isLow && !this.#fits(bytes, Margin.Peer)) return false;
+    if (this.#isLow) return false;
     this.#admitted += bytes;
+    this.#noteSize(bytes);
     return true;
   }
 
+  /** Like `admitWrite`, for a peer's entries. They are admitted on a low disk too, for as long as that is safe. */
+  admitEntries(batches: readonly EntryBatch[], isRecovering = false): boolean {
+    let bytes = 0;
+    let largestBytes = 0;
+    for (const batch of batches) {
+      bytes += batch.bytes.length;
+      largestBytes = Math.max(largestBytes, largestEntryBytes(batch));
+    }
+    this.#check(bytes, largestBytes);
+    if (this.#isLow && !this.#fits(bytes, isRecovering ? Margin.Recovery : Margin.Peer, largestBytes)) return false;
+    this.#admitted += bytes;
+    this.#noteSize(largestBytes);
+    return true;
+  }
+
+  #noteSize(bytes: number): void {
+    this.#largestBytes = Math.max(this.#largestBytes, bytes);
+    this.#largestSincePoll = Math.max(this.#largestSincePoll, bytes);
+  }
+
   /** Makes the disk low if `bytes` more do not fit. */
-  #check(bytes: number): void {
-    if (!this.#isLow && !this.#fits(bytes, Margin.Client)) this.#report(true);
+  #check(bytes: number, largestBytes = bytes): void {
+    if (!this.#isLow && !this.#fits(bytes, Margin.Client, largestBytes)) this.#report(true);
     this.#pollIfDue();
   }
 
@@ -152,9 +178,9 @@ export class DiskSpace {
   }
 
   /** Returns whether the entries in flight and `bytes` more fit, and leave `margin` times the floor. */
-  #fits(bytes: number, margin: number): boolean {
+  #fits(bytes: number, margin: number, largestBytes = 0): boolean {
     const { wal } = this.#options;
-    const { freeBytes, reservedBytes, walFreeBytes, isOneVolume } = this.#usage;
+    const { freeBytes, reservedBytes, reusable, walFreeBytes, isOneVolume } = this.#usage;
     const newBytes = bytes + this.#admitted + this.#admittedBeforePoll;
     const databaseBytes = this.#databaseBytesInFlight(newBytes) + margin * this.#shares.floorBytes;
     const walBytes = newBytes + margin * walFloorShare * wal.segmentBytes;
@@ -168,7 +194,8 @@ export class DiskSpace {
     // space, so clients' writes stop while there is still room for it.
     const expectsSpare = pendingBytes + newBytes > currentBytes || (!this.#supportsReserve && margin >= Margin.Client);
     const takesSpace = isOneVolume && expectsSpare;
-    return databaseBytes <= reservedBytes + Math.max(0, freeBytes - (takesSpace ? growthBytes : 0));
+    const reusableBytes = reusableBytesFor(reusable, Math.max(largestBytes, this.#largestBytes));
+    return databaseBytes <= reusableBytes + reservedBytes + Math.max(0, freeBytes - (takesSpace ? growthBytes : 0));
   }
 
   #databaseBytesInFlight(newBytes: number): number {
@@ -201,6 +228,11 @@ export class DiskSpace {
     this.#walBytesSincePoll -= Math.max(0, writtenBytes);
     this.#admittedBeforePoll = this.#admitted;
     this.#admitted = 0;
+    this.#largestBytes = this.#unflushed.reduce(
+      (max, group) => Math.max(max, group.largestBytes),
+      this.#largestSincePoll,
+    );
+    this.#largestSincePoll = 0;
   }
 
   /** Enlarges the reserve, but to at most half of the available space, which the WAL and other programs need too. */
@@ -224,4 +256,10 @@ export class DiskSpace {
     this.#isLow = isLow;
     for (const listener of this.#listeners) listener(isLow);
   }
+}
+
+function largestEntryBytes({ ends }: EntryBatch): number {
+  let largest = ends[0]!;
+  for (let i = 1; i < ends.length; i++) largest = Math.max(largest, ends[i]! - ends[i - 1]!);
+  return largest;
 }

@@ -8,6 +8,7 @@ export class FakeDisk {
   readonly segmentBytes = 64 << 20;
   freeBytes: number;
   reservedBytes = 0;
+  reusable: number[] = [];
   canReserve = true;
   flushedIndex = 0;
   walRoom: WalRoom = { pendingBytes: 0, currentBytes: 64 << 20, spareBytes: 64 << 20, releasableIndex: Infinity };
@@ -27,6 +28,7 @@ export class FakeDisk {
       volumeBytes: 2 ** 40,
       freeBytes,
       reservedBytes,
+      reusable: this.reusable,
       walFreeBytes: freeBytes,
       isOneVolume: true,
     });

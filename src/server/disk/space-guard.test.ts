@@ -212,3 +212,12 @@ test("a serving learner over its quota rejects its own clients' writes at once, 
   harness.guard.appliedBeyondQuota(2);
   assert.deepEqual([harness.raised, [...harness.failed.keys()]], [0, [1, 2]]);
 });
+
+test("a member that has stopped following keeps space for the deletes and compactions of a full quorum", async () => {
+  const { guard, disk, withdrawal } = new Harness("0", 0);
+  for (const isQuorumFull of [false, true]) {
+    withdrawal.isQuorumFull = isQuorumFull;
+    await disk.leave(3 << 20);
+    assert.equal(guard.admits(raftMessage("append")), isQuorumFull);
+  }
+});

@@ -101,10 +101,8 @@ export class SpaceGuard {
   /** Returns whether the entries of a peer's append or proposal can be stored. If so, they are counted as in flight. */
   admits({ kind, entries }: Append | Proposal): boolean {
     if (this.#disk === undefined) return true;
-    let bytes = 0;
-    for (let i = 0; i < entries.length; i++) bytes += entries[i]!.bytes.length;
-    if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(bytes);
-    if (this.#disk.admitEntries(bytes)) return true;
+    if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(entries, this.#neededAlarm);
+    if (this.#disk.admitEntries(entries, this.#neededAlarm)) return true;
     this.#hasDropped = true;
     this.#dependencies.symptoms.droppedForSpace();
     return false;

@@ -134,7 +134,7 @@ export class EtcdServer {
     );
     const { dataDir, apply, wal } = storage;
     const space = new DiskSpace({
-      volumes: new DataVolumes(dataDir.paths, wal),
+      volumes: new DataVolumes(dataDir.paths, wal, apply),
       wal,
       progress: apply.progress,
       failed: (error) => logger.warn("failed to read or reserve free disk space", { error: String(error) }),

@@ -20,7 +20,7 @@ import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/err
 import type { JobPool } from "../../jobs/index.js";
 import { Mailbox } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
-import { StoreCorruptError, type CopyPace } from "../../storage/backend/index.js";
+import { StoreCorruptError, type CopyPace, type ReusableSpace } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import { ApplyChannel, type ApplyChannelHooks } from "./apply-channel.js";
@@ -38,7 +38,20 @@ export type ApplyReady = Extract<FromApply, { type: "ready" }>;
 /** An event that the apply thread reports as it applies entries. */
 export type ApplyEvent = Exclude<
   FromApply,
-  { type: "ready" | "metrics" | "hashes" | "sizes" | "samples" | "rootHash" | "flushed" | "stopped" | "log" | "fatal" }
+  {
+    type:
+      | "ready"
+      | "metrics"
+      | "hashes"
+      | "sizes"
+      | "reusable"
+      | "samples"
+      | "rootHash"
+      | "flushed"
+      | "stopped"
+      | "log"
+      | "fatal";
+  }
 >;
 
 /** A hung disk can block the apply thread. The other threads' metrics must still arrive within a scrape timeout. */
@@ -64,6 +77,7 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
   readonly #pendingSizes: ((sizes: DatabaseSizes) => void)[] = [];
+  readonly #pendingReusable: ((space: ReusableSpace) => void)[] = [];
   readonly #pendingRootHashes: ((hash: Uint8Array) => void)[] = [];
   readonly #pendingSamples: ((samples: readonly StateSample[]) => void)[] = [];
   readonly #flushes = new Map<number, () => void>();
@@ -206,6 +220,14 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
     });
   }
 
+  /** See `Backend.reusableSpace`. */
+  reusableSpace(): Promise<ReusableSpace> {
+    return new Promise((resolve) => {
+      this.#pendingReusable.push(resolve);
+      this.#worker.postMessage({ type: "reusable" });
+    });
+  }
+
   /** Returns the hash of root's password, which is empty if there is none. */
   rootPasswordHash(): Promise<Uint8Array> {
     return new Promise((resolve) => {
@@ -263,6 +285,9 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
         return;
       case "sizes":
         this.#pendingSizes.shift()?.(message.sizes);
+        return;
+      case "reusable":
+        this.#pendingReusable.shift()?.(message.space);
         return;
       case "rootHash":
         this.#pendingRootHashes.shift()?.(message.hash);

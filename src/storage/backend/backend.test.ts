@@ -294,6 +294,27 @@ test("sizes grow with what is stored and count used pages", async (t) => {
   await backend.close();
 });
 
+test("free pages count as reusable once no reader needs them, and only for values that fit their runs", async (t) => {
+  const backend = openIn(temporaryDirOf(t), { sizesAgeMsMax: 0 });
+  const value = new Uint8Array(8 * 4096 - 100);
+  const measure = async (): Promise<readonly number[]> => {
+    await backend.flush();
+    backend.reusableSpace();
+    await backend.flush();
+    return backend.reusableSpace();
+  };
+  for (let main = 1; main <= 400; main++) writeRecord(backend, main, 0, false, value);
+  backend.endEntry(1, 1);
+  await backend.flush();
+  const pin = backend.pinRecords()!;
+  for (let main = 1; main <= 400; main += 2) backend.deleteRecord(main, 0, false);
+  assert.ok((await measure())[0]! < 100_000);
+  pin.release();
+  const space = await measure();
+  assert.ok(space[0]! >= 200 * value.length && space[3]! > 0 && space[5] === 0, space.join());
+  await backend.close();
+});
+
 test("sizes exclude the padding of large values, also in a file of an earlier build", async (t) => {
   const dir = temporaryDirOf(t);
   const backend = openIn(dir, { sizesAgeMsMax: 0 });

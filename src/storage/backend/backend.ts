@@ -79,6 +79,12 @@ export interface BackendSizes {
   readonly inUseOnDisk: number;
 }
 
+/**
+ * The free pages inside the file that no reader needs. A value takes consecutive pages, so element `i` is the number of
+ * bytes that values of at most 2^i pages can use. Missing elements are zero.
+ */
+export type ReusableSpace = readonly number[];
+
 export interface Backend {
   /** Index and term of the last entry passed to `endEntry`, or 0 in a new store. */
   readonly consistentIndex: number;
@@ -177,6 +183,8 @@ export interface Backend {
   readonly openReads: number;
   /** Sizes as of the last commit, or of one that was the last `ageMsMax` ago. */
   sizes(ageMsMax?: number): BackendSizes;
+  /** Measures the free pages. Those that the last commit has freed are included only by a later call. */
+  reusableSpace?(): ReusableSpace;
   /**
    * Returns free pages to the file system. Reads and writes continue, but no record may be removed until the promise
    * resolves. Rejects without changing anything if there is no space for the copy or copying fails. Only one

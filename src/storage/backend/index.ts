@@ -28,6 +28,7 @@ export {
   type Backend,
   type BackendEntry,
   type BackendSizes,
+  type ReusableSpace,
   type RecordsDigest,
   type RecordView,
   type RecordVisitor,
@@ -77,4 +78,4 @@ export {
   type VolumeShares,
   type VolumeSpace,
 } from "./volume.js";
-export { storedBytesOf } from "./sizes.js";
+export { reusableBytesFor, storedBytesOf } from "./sizes.js";

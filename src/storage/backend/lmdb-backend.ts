@@ -16,6 +16,7 @@ import type {
   RecordsDigest,
   RecordView,
   RecordVisitor,
+  ReusableSpace,
   ScanLimits,
   ScanPosition,
   VerifyOptions,
@@ -43,6 +44,10 @@ import { Waiters } from "./waiters.js";
 
 /** Maximum bytes of unused blocks kept for later segments. */
 const poolBytesMax = bufferBytes(16 << 20);
+/** Number of elements of `ReusableSpace`. The last is for values of 128 MiB. */
+const reusableClasses = 16;
+/** Minimum size of the recently freed pages for which an otherwise empty commit is made. */
+const releasedBytesMin = 256 << 10;
 
 export class LmdbBackend implements Backend {
   readonly #options: LmdbBackendOptions;
@@ -67,6 +72,9 @@ export class LmdbBackend implements Backend {
   /** Numbers of the last segment with a change made outside an entry, and of the last flushed segment. */
   #outsideEntryNumber = 0;
   #flushedNumber = 0;
+  /** Number of the last segment that was committed only to make freed pages reusable. */
+  #releasingNumber: number | null = null;
+  #isClosing = false;
   /** True if changes were made since the last `endEntry`. */
   #entryOpen = false;
   /** True if the batch interval expired, or `commit` was called, while an entry was open. */
@@ -428,6 +436,22 @@ export class LmdbBackend implements Backend {
     return this.#sizes;
   }
 
+  reusableSpace(): ReusableSpace {
+    if (this.#isClosing) return [];
+    const { allocatedBytes, usedBytes } = this.#stores.usage();
+    const space = new Float64Array(reusableClasses);
+    // The next commit reads the same records, and reports the error if they are corrupt.
+    if (this.#stores.env.measureFreeSpace(space) !== 0) return [];
+    // Pages become reusable one commit after they were freed, and a member that rejects writes may never make another.
+    const isIdle = !this.#queue.isFilling && this.#queue.endedCount === 0;
+    const isWorthwhile = allocatedBytes - usedBytes - space[0]! >= releasedBytesMin;
+    if (isIdle && isWorthwhile && this.#flushedNumber !== this.#releasingNumber) {
+      this.#releasingNumber = this.#queue.currentNumber;
+      this.#commitDigests();
+    }
+    return [...space];
+  }
+
   async defragment(pace: CopyPace = "normal"): Promise<void> {
     // Recompute the sizes, because a compaction may have just freed pages.
     this.#sizes = undefined;
@@ -508,6 +532,7 @@ export class LmdbBackend implements Backend {
   }
 
   async close(): Promise<void> {
+    this.#isClosing = true;
     await this.#rebuilder.cancel();
     await this.flush();
     this.#timer.stop();

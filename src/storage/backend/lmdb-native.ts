@@ -58,6 +58,8 @@ export interface LmdbEnv {
   startWriting(address: number, callback: (status: number) => void): void;
   sync(callback: (error?: Error) => void): void;
   stat(): TreeStat;
+  /** Our addition: see `free_space_measure` in native/lmdb/free-space.c. Returns an LMDB status. */
+  measureFreeSpace(bytes: Float64Array): number;
   info(): { lastPageNumber: number };
 }
 

@@ -5,13 +5,15 @@
  * Values of 4,200 bytes thus need a third more space than in etcd. So that whatever fits the quota in etcd also fits it
  * here, the unused part of such pages, the padding, is not counted. It is at most half of the file.
  */
-import type { BackendSizes } from "./backend.js";
+import type { BackendSizes, ReusableSpace } from "./backend.js";
 
 /** Minimum size of a record in a bbolt file without its value: the element header and the revision. */
 const recordOverheadBytes = 16 + 17;
 const pageBytes = 4096;
 /** Upper estimate of what LMDB adds to an entry: its headers and our checksum. */
 const nodeOverheadBytes = 32;
+/** Upper estimate of the bytes by which a stored record exceeds the request that wrote it. */
+const requestOverheadBytes = 128;
 
 /** How one commit uses the file. */
 export interface FileUsage {
@@ -46,4 +48,10 @@ export function storedBytesOf(bytes: number): number {
   const nodeBytes = bytes + nodeOverheadBytes;
   if (nodeBytes <= pageBytes / 2) return pageBytes / Math.floor(pageBytes / nodeBytes) + nodeOverheadBytes / 4;
   return Math.ceil(nodeBytes / pageBytes) * pageBytes + 2 * nodeOverheadBytes;
+}
+
+/** Returns how much of the free pages can be used by requests of at most `requestBytes` each. */
+export function reusableBytesFor(space: ReusableSpace, requestBytes: number): number {
+  const pages = Math.ceil((requestBytes + requestOverheadBytes) / pageBytes);
+  return space[Math.ceil(Math.log2(pages))] ?? 0;
 }

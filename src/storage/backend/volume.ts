@@ -3,8 +3,9 @@
  * are fixed for volumes of 2 GiB or more. On smaller volumes they shrink, so that 100 MB is enough for a
  * store with a few keys.
  */
-import { statfsSync, type StatsFs } from "node:fs";
-import { statfs } from "node:fs/promises";
+import { statfsSync, statSync, type StatsFs } from "node:fs";
+import { stat, statfs } from "node:fs/promises";
+import { usableBlocks } from "./root-blocks.js";
 
 const fullShareVolumeBytes = 2 * 1024 ** 3;
 /** WAL segment sizes are multiples of this block size. */
@@ -61,19 +62,20 @@ export function freeBytesForRebuild(bytes: number, volumeBytes: number): number 
 
 /** Returns the size and free space of the volume that holds `directory`. */
 export function volumeSpaceSync(directory: string): VolumeSpace {
-  return toVolumeSpace(statfsSync(directory));
+  return toVolumeSpace(statfsSync(directory), statSync(directory).dev);
 }
 
 /** Asynchronous version of `volumeSpaceSync`, for threads that must not block on a hung disk. */
 export async function volumeSpaceAsync(directory: string): Promise<VolumeSpace> {
-  return toVolumeSpace(await statfs(directory));
+  return toVolumeSpace(await statfs(directory), (await stat(directory)).dev);
 }
 
 /**
  * Converts a statfs result. File systems that report no size (ramfs, tmpfs with size=0, many FUSE file systems) count
  * as unlimited.
  */
-function toVolumeSpace({ bavail, blocks, bsize }: StatsFs): VolumeSpace {
+function toVolumeSpace(stats: StatsFs, device: number): VolumeSpace {
+  const { blocks, bsize } = stats;
   if (blocks === 0) return { freeBytes: Infinity, volumeBytes: Infinity };
-  return { freeBytes: bavail * bsize, volumeBytes: blocks * bsize };
+  return { freeBytes: usableBlocks(stats, device) * bsize, volumeBytes: blocks * bsize };
 }

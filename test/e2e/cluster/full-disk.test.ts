@@ -1,21 +1,24 @@
 /** Tests that a member uses its disk until it is full, and what the cluster does then. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { rmSync, statfsSync } from "node:fs";
+import { mkdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { encodePutRequest } from "../../../src/proto/index.js";
+import { volumeSpaceSync } from "../../../src/storage/backend/index.js";
 import {
   base64,
   Cluster,
   extendedTest,
+  FreezableDisk,
   GrpcClient,
   metricBecomes,
   ourCommand,
+  SmallDisk,
+  temporaryDir,
   test,
   until,
   type ClusterMember,
-  type SmallDisk,
 } from "../../support/index.js";
 
 const noSpaceText = "etcdserver: mvcc: database space exceeded";
@@ -40,7 +43,7 @@ const withCluster = (count: number, flags: string[], run: (site: Site) => Promis
 };
 
 /** Takes all but `megabytes` of the free space, as another program would. Returns a function that frees it. */
-function leave({ path }: SmallDisk, megabytes: number): () => void {
+function leave({ path }: Pick<SmallDisk, "path">, megabytes: number): () => void {
   const file = join(path, "other.data");
   const { bavail, bsize } = statfsSync(path);
   execFileSync("fallocate", [`--length=${bavail * bsize - megabytes * 2 ** 20}`, file]);
@@ -108,6 +111,102 @@ test(
     assert.equal(await member.get("key"), "value");
   }),
 );
+
+/** Starts members that have a volume of 100 MiB each. Returns null if the machine cannot mount them. */
+async function startOnEqualVolumes(t: TestContext, count: number): Promise<Cluster | null> {
+  const prepare = async (member: ClusterMember): Promise<void> => {
+    mkdirSync(member.dataDir);
+    const disk = SmallDisk.mount(member.dataDir, 100);
+    if (typeof disk !== "string") member.disk = disk;
+  };
+  const cluster = await Cluster.start(
+    Array.from({ length: count }, () => ourCommand()),
+    [],
+    { prepare },
+  );
+  t.after(async () => {
+    for (const { member, disk } of cluster.members) {
+      await member!.kill();
+      disk?.unmount();
+    }
+    await cluster.stop();
+  });
+  return cluster.members.every(({ disk }) => disk !== null) ? cluster : null;
+}
+
+/** Overwrites one key `count` times with 200 kB. Returns the first error, or null. */
+async function overwrite({ clientPort }: ClusterMember, count: number): Promise<string | null> {
+  const client = new GrpcClient(clientPort);
+  const request = encodePutRequest({ key: Buffer.from("large/0"), value: Buffer.alloc(200_000, "v") });
+  try {
+    for (let i = 0; i < count; i++) {
+      const { status, message } = await client.unary("/etcdserverpb.KV/Put", request);
+      if (status !== 0) return message;
+    }
+    return null;
+  } finally {
+    client.close();
+  }
+}
+
+for (const [count, tierTest] of [
+  [1, test],
+  [3, extendedTest],
+] as const)
+  tierTest(
+    `after history has filled all volumes of ${count}, and a restart, a compaction is enough to write again`,
+    async (t) => {
+      const cluster = await startOnEqualVolumes(t, count);
+      if (cluster === null) return t.skip("cannot mount a disk on this machine");
+      const { members } = cluster;
+      const first = members[0]!;
+      // A burst is rejected early, because entries in flight count twice.
+      const isFull = async (): Promise<boolean> =>
+        (await overwrite(first, Infinity)) === noSpaceText && Number((await first.status())["dbSize"]) > 75e6;
+      await until(isFull, "the volumes are full");
+      await Promise.all(members.map(({ member }) => member!.kill()));
+      await Promise.all(members.map((member) => member.relaunch().ready()));
+      await until(isFull, "the volumes are still full");
+      for (const { disk } of members) disk!.setFreeSpace(0);
+      const { header } = await first.callWithRetry("KV/DeleteRange", { key: base64("large/0") });
+      await first.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+      for (let i = 0; i < 15; i++)
+        await until(async () => (await overwrite(members[i % count]!, 10)) === null, "writes are accepted again");
+    },
+  );
+
+extendedTest(
+  "stopping the leader discards an entry that no follower has space for, so that deletes commit",
+  async (t) => {
+    const cluster = await startOnEqualVolumes(t, 3);
+    if (cluster === null) return t.skip("cannot mount a disk on this machine");
+    const leader = await cluster.leader();
+    const followers = cluster.members.filter((member) => member !== leader);
+    for (const { disk } of followers) {
+      disk!.resize(1000);
+      disk!.fill();
+    }
+    await until(async () => (await alarmsOf(leader)).length === 2, "both followers raise the alarm");
+    await cluster.moveLeader(leader);
+    await assert.rejects(leader.put("key", "v".repeat(1.5e6)), /timed out/);
+    await leader.member!.stop();
+    await followers[0]!.callWithRetry("KV/DeleteRange", { key });
+    await leader.relaunch().ready();
+  },
+);
+
+test("root can use the blocks that ext4 reserves for it", async (t) => {
+  const dir = await temporaryDir();
+  const path = join(dir.path, "volume");
+  mkdirSync(path);
+  const disk = FreezableDisk.mount(path, join(dir.path, "image"), 1024);
+  t.after(() => (typeof disk === "string" || disk.unmount(), dir.remove()));
+  if (typeof disk === "string") return t.skip(disk);
+  leave(disk, 0);
+  const { freeBytes } = volumeSpaceSync(path);
+  assert.ok(freeBytes > 50e6, `${freeBytes}`);
+  execFileSync("fallocate", [`--length=${freeBytes}`, join(path, "rest")]);
+});
 
 extendedTest(
   "a leader whose disk fills up under its followers' writes fails none for lack of space, and catches up later",
