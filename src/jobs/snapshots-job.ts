@@ -178,7 +178,7 @@ export class SnapshotsJob {
     open.transfers++;
     const { file, read } = (transfer.isLmdb ? open.reader.pinFile() : null) ?? { file: null, read: open.reader.pin() };
     try {
-      // The LMDB file is sent without being interpreted. A conversion verifies each record, but would not notice a lost one.
+      // The LMDB file is sent without being interpreted. A conversion verifies each record only as it sends it.
       if (file !== null || open.reader.isUnverified) await read.verifyRecords(() => this.#pause(transfer));
       if (transfer.callId === null) await this.#sendFile(transfer, read, file);
       else await this.#send(transfer, transfer.callId, read);

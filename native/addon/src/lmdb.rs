@@ -30,6 +30,41 @@ pub fn find_lmdb_error_outside_records(path: String) -> Option<String> {
         .map(|error| error.to_string())
 }
 
+/// An entry of a corrupt LMDB file.
+#[napi(object)]
+pub struct SalvagedEntry {
+    pub key: Uint8Array,
+    pub value: Uint8Array,
+    pub is_intact: bool,
+}
+
+/// Reads one bucket of a corrupt LMDB file.
+#[napi]
+pub struct BucketSalvage {
+    salvage: lmdb::BucketSalvage,
+}
+
+#[napi]
+impl BucketSalvage {
+    #[napi(constructor)]
+    pub fn new(path: String, bucket: String) -> Result<BucketSalvage> {
+        match lmdb::BucketSalvage::open(Path::new(&path), &bucket) {
+            Ok(salvage) => Ok(BucketSalvage { salvage }),
+            Err(error) => Err(Error::from_reason(error.to_string())),
+        }
+    }
+
+    #[napi]
+    pub fn next_leaf(&mut self) -> Option<Vec<SalvagedEntry>> {
+        let convert = |entry: lmdb::SalvagedEntry| SalvagedEntry {
+            key: entry.key.into(),
+            value: entry.value.into(),
+            is_intact: entry.is_intact,
+        };
+        Some(self.salvage.next_leaf()?.into_iter().map(convert).collect())
+    }
+}
+
 /// Index and term of the last Raft entry applied to an LMDB file.
 #[napi(object)]
 pub struct LmdbPosition {

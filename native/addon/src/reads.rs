@@ -133,6 +133,20 @@ impl RecordSnapshot {
         }
     }
 
+    /// Verifies the pages that hold a range of revisions. Returns a description of the first problem, or null.
+    #[napi]
+    pub fn find_page_error(
+        &self,
+        main: f64,
+        sub: f64,
+        to_main: f64,
+        to_sub: f64,
+    ) -> Option<String> {
+        let (from, to) = ((main as u64, sub as u64), (to_main as u64, to_sub as u64));
+        let error = self.records.as_ref()?.verify_pages(from, to).err()?;
+        Some(error.to_string())
+    }
+
     /// Returns a generator of the bbolt pages for these records, numbered from `first_page`. If `first_page` is null,
     /// it only counts the pages.
     #[napi]

@@ -59,6 +59,8 @@ export {
   entryChecksum,
   findLmdbError,
   findLmdbErrorOutsideRecords,
+  openBucketSalvage,
+  type SalvagedEntry,
   readLmdbPosition,
   decompressRecord,
   registerDictionary,

@@ -18,6 +18,7 @@ const native = addon as {
   lmdbUncompressedLength(stored: Uint8Array): number;
   lmdbDecompress(key: Uint8Array, stored: Uint8Array, length: number, into: Uint8Array): boolean;
   lmdbRegisterDictionary(bytes: Uint8Array): boolean;
+  BucketSalvage: new (path: string, bucket: string) => BucketSalvage;
   RecordCompressor: new () => RecordCompressor;
 };
 
@@ -102,6 +103,23 @@ export function findLmdbError(path: string): string | null {
 /** Like `findLmdbError`, but reads only the branch pages of the `key` bucket. */
 export function findLmdbErrorOutsideRecords(path: string): string | null {
   return native.findLmdbErrorOutsideRecords(path);
+}
+
+/** An entry with its plain value or, if it is not intact, the bytes that could be read, which may be none. */
+export interface SalvagedEntry {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  readonly isIntact: boolean;
+}
+
+interface BucketSalvage {
+  /** Returns the entries of the next leaf, or null after the last one. */
+  nextLeaf(): SalvagedEntry[] | null;
+}
+
+/** Starts reading one bucket of a corrupt LMDB file. Throws if the bucket cannot be found. */
+export function openBucketSalvage(path: string, bucket: string): BucketSalvage {
+  return new native.BucketSalvage(path, bucket);
 }
 
 /** The last Raft entry that was applied to an LMDB database. */

@@ -41,6 +41,8 @@ export interface RecordSnapshot {
   digests(): Uint8Array | null;
   /** Starts disk read-ahead after the given record, for a scan that has reached it. */
   readAhead(main: number, sub: number): void;
+  /** Verifies the pages that hold a range of revisions, but not the values. Describes the corruption, if any. */
+  findPageError(main: number, sub: number, toMain: number, toSub: number): string | null;
   /** Starts a pass that generates bbolt pages numbered from `firstPage`, or only counts them if it is null. */
   bboltTree(firstPage: number | null): BboltTree;
   /** Releases the snapshot. Reads that are already in flight continue. */

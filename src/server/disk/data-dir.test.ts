@@ -187,6 +187,11 @@ test("checkPairId accepts the WAL's own database and rejects any other", () => {
   mkdirSync(paths.snapDir, { recursive: true });
   const id = Uint8Array.from({ length: 16 }, (_, i) => 200 + i);
   assert.throws(() => checkPairId(paths, id), /db.pair is missing/);
+  const text = Buffer.from(id).toString("hex");
+  for (const corrupt of ["", "\0".repeat(32), text.slice(1), `b${text.slice(1)}`]) {
+    writeFileSync(paths.pairFile, corrupt);
+    assert.throws(() => checkPairId(paths, id), new RegExp(`db.pair is corrupt.*echo ${text}`));
+  }
   writePairId(paths, id);
   checkPairId(paths, id);
   assert.throws(

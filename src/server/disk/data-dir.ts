@@ -145,17 +145,25 @@ export function writePairId(paths: MemberPaths, id: Uint8Array): void {
 export function checkPairId(paths: MemberPaths, id: Uint8Array): void {
   const path = readWritten(paths.repairMark) === "" ? paths.pairFile : paths.repairMark;
   const expected = Buffer.from(id).toString("hex");
-  if (!existsSync(path)) {
+  const found = existsSync(path) ? readFileSync(path, "latin1").trim() : null;
+  if (found === expected) return;
+  if (found === null || isCorruptPairId({ found, expected })) {
     throw new DataDirError(
-      `${path} is missing, so the WAL in ${paths.walDir} cannot be matched with the database. Put the file back. If you ` +
-        `are sure that both are this member's, recreate it with "echo ${expected} > ${path}". Nothing was changed.`,
+      `${path} is ${found === null ? "missing" : "corrupt"}, so the WAL in ${paths.walDir} cannot be matched with the database. ` +
+        `Put the file back. If you are sure that both are this member's, recreate it with "echo ${expected} > ${path}". ` +
+        "Nothing was changed.",
     );
   }
-  if (readFileSync(path, "utf8").trim() === expected) return;
   throw new DataDirError(
     `the WAL in ${paths.walDir} and the database ${paths.dbPath} belong to different members: ` +
       `${path} does not name this WAL. Check --data-dir and --wal-dir. Nothing was changed.`,
   );
+}
+
+/** IDs are random, so the chance that another member's has three quarters of the same digits is below 2^-70. */
+function isCorruptPairId({ found, expected }: { found: string; expected: string }): boolean {
+  if (found.length !== expected.length || /[^\da-f]/.test(found)) return true;
+  return expected.split("").filter((digit, i) => digit === found[i]).length >= 0.75 * expected.length;
 }
 
 /** Creates the WAL guard file (`MemberPaths.walGuard`) if it is missing. */

@@ -139,7 +139,8 @@ export async function boltCopyOf(
     if (problem !== undefined) {
       throw new RestoreError(
         `${name} cannot be used: ${problem}. A file that was copied or read while its member was writing can be torn: ` +
-          "use etcdctl snapshot save, or stop the member first",
+          "use etcdctl snapshot save, or stop the member first. If this is the last copy of the data, " +
+          "etcdutl snapshot salvage --skip-corrupt saves what is intact (docs/recovery.md)",
       );
     }
     await writeBoltFile(copy, target, onProgress);

@@ -86,7 +86,8 @@ export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog):
   }
   throw new BootstrapError(
     `the database is corrupt, and no peer provided a snapshot (${failures.join("; ") || "no peer responded"}). ` +
-      "Nothing was changed; restart this member when its peers are running, or replace it (docs/operation.md)",
+      "Nothing was changed; restart this member when its peers are running, or replace it (docs/operation.md). " +
+      "If it is the last member, see docs/recovery.md",
   );
 }
 

@@ -153,7 +153,8 @@ export interface Backend {
   putOutsideEntry(bucket: SmallBucket, key: Uint8Array, value: Uint8Array): void;
   /**
    * Visits records, including tombstones, in revision order starting at `position`, until a limit is reached or the
-   * visitor sets `hasEnough`. Advances `position` past them. Returns false if there was nothing left to visit.
+   * visitor sets `hasEnough`. Advances `position` past them. Returns false if there was nothing left to visit. Throws
+   * `StoreCorruptError` if a record is corrupt or missing, so nothing that was visited may be sent before it returns.
    */
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean;
   /**

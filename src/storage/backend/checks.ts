@@ -10,7 +10,7 @@
  */
 import { crc32c, entryChecksum } from "../../platform/native/index.js";
 import type { RecordsDigest } from "./backend.js";
-import { buckets, type Bucket } from "./bucket.js";
+import { Bucket, buckets, metaKey } from "./bucket.js";
 
 /** Name of the LMDB database that etcd-ts keeps in addition to etcd's buckets. */
 export const checksDatabase = "checks";
@@ -33,7 +33,7 @@ export class StoreCorruptError extends Error {
 export function corruptionError(problem: string): StoreCorruptError {
   return new StoreCorruptError(
     `backend: ${problem}: it was corrupted by this machine's disk or ` +
-      "memory. Nothing was changed; replace this member, or restore a snapshot",
+      "memory. Nothing was changed; restart this member to repair it from a peer, or see docs/recovery.md",
   );
 }
 
@@ -43,10 +43,26 @@ export function corruptEntryError(bucket: string, entry: string): StoreCorruptEr
 }
 
 /** Throws unless the records that were found have the digest that was stored with them. */
-export function checkDigest(found: RecordsDigest, expected: RecordsDigest): void {
+export function checkDigest(found: RecordsDigest, expected: RecordsDigest, bucket: Bucket = Bucket.Key): void {
   if (found.count === expected.count && found.sum === expected.sum) return;
   const text = ({ count, sum }: RecordsDigest): string => `${count} with the checksum sum ${sum.toString(16)}`;
-  throw corruptionError(`the bucket "key" has lost or stale records (${text(found)}, instead of ${text(expected)})`);
+  throw corruptionError(
+    `the bucket "${bucket}" has lost or stale records (${text(found)}, instead of ${text(expected)})`,
+  );
+}
+
+const undigestedMetaKeys = [metaKey.consistentIndex, metaKey.term];
+
+/** Adds an entry that a scan has found to `digest`, unless digests exclude that entry. */
+export function addToDigest(
+  digest: { count: number; sum: number },
+  bucket: Bucket,
+  key: Uint8Array,
+  checksum: number,
+): void {
+  if (bucket === Bucket.Meta && undigestedMetaKeys.some((other) => Buffer.compare(key, other) === 0)) return;
+  digest.count++;
+  digest.sum = (digest.sum + checksum) % checksumsModulus;
 }
 
 /** Formats a key for an error message. */
@@ -141,6 +157,11 @@ export class Digests {
       at += 16;
     });
     return bytes;
+  }
+
+  /** Returns the consistent index in the output of `encode`, or 0 if that is truncated. */
+  static consistentIndexOf(bytes: Uint8Array): number {
+    return bytes.length < 8 ? 0 : Number(new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(0, true));
   }
 
   /** Decodes the output of `encode`, whose checksum the caller has verified. Undefined yields empty digests. */

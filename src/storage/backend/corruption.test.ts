@@ -1,6 +1,19 @@
 /** Tests bit rot in the database file: each flipped bit is either detected or has no effect on what is read. */
 import assert from "node:assert/strict";
-import { closeSync, copyFileSync, openSync, readFileSync, readSync, rmSync, statSync, writeSync } from "node:fs";
+import fs, {
+  closeSync,
+  copyFileSync,
+  existsSync,
+  writeFileSync,
+  openSync,
+  readFileSync,
+  readSync,
+  rmSync,
+  statSync,
+  writeSync,
+} from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import { constants } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open } from "lmdb";
@@ -15,10 +28,12 @@ import {
   lmdbBackendDefaults,
   MemoryBackend,
   PinnedReader,
+  revisionKey,
   smallBuckets,
   StoreCorruptError,
   type Backend,
 } from "./index.js";
+import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
 
 const seed = Number(process.env["SEED"] ?? 20_261);
 
@@ -44,7 +59,7 @@ async function fill(backend: Backend, prng: SeededPrng): Promise<void> {
     if (index % 100 === 0) await backend.flush();
   }
   for (let main = 1; main <= 400; main += 1 + prng.below(2)) backend.deleteRecord(main, 0, false);
-  backend.putOutsideEntry(Bucket.Meta, Buffer.from("finishedCompactRev"), Buffer.from("400"));
+  backend.putOutsideEntry(Bucket.Meta, Buffer.from("finishedCompactRev"), revisionKey(400, 0));
   await backend.flush();
 }
 
@@ -190,4 +205,83 @@ test("the in-memory backend detects corruption, and overwriting an entry repairs
   assert.throws(() => backend.entries(Bucket.Alarm), StoreCorruptError);
   backend.put(Bucket.Alarm, Buffer.from("a"), Buffer.from("2"));
   assert.equal(backend.entries(Bucket.Alarm).length, 1);
+});
+
+/** Returns an open backend with one record at each of these revisions. */
+async function storeWith(
+  t: TestContext,
+  mains: readonly number[],
+  dbPath = join(temporaryDirOf(t), "db"),
+): Promise<LmdbBackend> {
+  const backend = openIn(dbPath);
+  for (const main of mains) {
+    writeRecord(backend, main, 0, Buffer.from("value"));
+    backend.endEntry(main, 1);
+    backend.commit();
+  }
+  await backend.flush();
+  return backend;
+}
+
+function mainsFrom(backend: Backend, main: number): number[] {
+  const [position, mains] = [{ main, sub: 0 }, [] as number[]];
+  while (backend.scanRecords(position, { records: 2, bytes: Infinity }, { visit: (found) => void mains.push(found) }));
+  return mains;
+}
+
+test("a scan rejects a well-formed leaf that lacks a revision, as after a lost write", async (t) => {
+  for (const lost of [2, 4, 6]) {
+    const dbPath = join(temporaryDirOf(t), "db");
+    const backend = await storeWith(t, [2, 3, 4, 5, 6], dbPath);
+    const other = LmdbStores.reopen({ dbPath, quotaBytes: 0 });
+    other.key.removeSync(revisionKey(lost, 0) as RevisionKey & Uint8Array);
+    other.close();
+    assert.throws(() => mainsFrom(backend, 2), /lost or stale records/);
+    await backend.close();
+  }
+});
+
+test("a scan accepts gaps that the data was written with, and reads all records only once to confirm them", async (t) => {
+  const mains = [4, 5, 9, 10, 13];
+  const backend = await storeWith(t, mains);
+  const { mock } = t.mock.method(LmdbStores.prototype, "readDigests");
+  for (let from = 0; from < 15; from++)
+    assert.deepEqual(
+      mainsFrom(backend, from),
+      mains.filter((main) => main >= from),
+    );
+  assert.equal(mock.callCount(), 1);
+  await backend.close();
+});
+
+test("a scan accepts the gaps of a bumped restore and of a running compaction without reading all records", async (t) => {
+  const backend = await storeWith(t, [2, 3, 4, 1000]);
+  const { mock } = t.mock.method(LmdbStores.prototype, "readDigests");
+  backend.putOutsideEntry(Bucket.Meta, Buffer.from("scheduledCompactRev"), revisionKey(1000, 0));
+  backend.deleteRecord(3, 0, false);
+  await backend.flush();
+  assert.deepEqual(mainsFrom(backend, 0), [2, 4, 1000]);
+  backend.deleteRecord(1000, 0, false);
+  await backend.flush();
+  writeRecord(backend, 1001, 0, Buffer.from("value"));
+  backend.endEntry(1001, 1);
+  assert.deepEqual(mainsFrom(backend, 0), [2, 4, 1001]);
+  assert.equal(mock.callCount(), 0);
+  await backend.close();
+});
+
+test("a missing reader table on a full disk is reported as a lack of space", async (t) => {
+  const dbPath = join(temporaryDirOf(t), "db");
+  await openIn(dbPath).close();
+  rmSync(`${dbPath}-lock`);
+  const { mock } = t.mock.method(fs, "appendFileSync", (path: string) => {
+    writeFileSync(path, "");
+    throw Object.assign(new Error("full"), { code: "ENOSPC", errno: -constants.errno.ENOSPC });
+  });
+  syncBuiltinESMExports();
+  assert.throws(() => openIn(dbPath), /cannot create .*db-lock: no space left/);
+  mock.restore();
+  syncBuiltinESMExports();
+  assert.ok(!existsSync(`${dbPath}-lock`));
+  await openIn(dbPath).close();
 });

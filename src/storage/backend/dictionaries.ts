@@ -13,6 +13,8 @@ export function dictionaryKey(number: number): Uint8Array {
   return Buffer.from(keyPrefix + String(number).padStart(numberDigits, "0"), "latin1");
 }
 
+export const isDictionaryKey = (key: Uint8Array): boolean => Buffer.from(key).toString("latin1").startsWith(keyPrefix);
+
 export interface Dictionary {
   readonly number: number;
   readonly bytes: Uint8Array;
@@ -26,7 +28,7 @@ export function loadDictionaries(checks: Database<Uint8Array, Uint8Array>): Dict
   let newest: Dictionary | null = null;
   for (const { key, value: stored } of checks.getRange({})) {
     const text = Buffer.from(key).toString("latin1");
-    if (!text.startsWith(keyPrefix)) continue;
+    if (!isDictionaryKey(key)) continue;
     checkStored(checksDatabase, key, stored, stored.length);
     const bytes = Uint8Array.from(stored.subarray(0, stored.length - checksumBytes));
     if (!registerDictionary(bytes)) throw corruptEntryError(checksDatabase, `the entry ${keyText(key)}`);

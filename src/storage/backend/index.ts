@@ -35,8 +35,9 @@ export {
   type ScanLimits,
   type ScanPosition,
 } from "./backend.js";
-export { checkDigest, checksumsModulus, StoreCorruptError } from "./checks.js";
+export { checkDigest, checksumsModulus, corruptionError, StoreCorruptError } from "./checks.js";
 export { CommitTimer } from "./commit-timer.js";
+export { CorruptFile, type BucketCensus } from "./corrupt-file.js";
 export { EnvironmentCopy } from "./environment-copy.js";
 export { emptyEnvironment, EnvironmentWriter, makeEnvironment, type NewEnvironment } from "./environment-writer.js";
 export { LmdbBackend } from "./lmdb-backend.js";

@@ -23,8 +23,9 @@ import type {
 } from "./backend.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, buckets, metaKey, type SmallBucket } from "./bucket.js";
-import { checksKey, checksumOf, checksumsModulus, type Digests } from "./checks.js";
+import { checksKey, checksumOf, checksumsModulus, corruptionError, Digests } from "./checks.js";
 import { CommitTimer } from "./commit-timer.js";
+import { GaplessScan } from "./gapless-scan.js";
 import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
@@ -52,6 +53,7 @@ const releasedBytesMin = 256 << 10;
 export class LmdbBackend implements Backend {
   readonly #options: LmdbBackendOptions;
   #stores: LmdbStores;
+  #diskScan: GaplessScan;
   /** Covers all changes, but the records of the segment being filled only as far as `#stamp` has summed them. */
   #digests: Digests;
   #writtenChecksums = 0;
@@ -109,6 +111,7 @@ export class LmdbBackend implements Backend {
   private constructor(options: LmdbBackendOptions, stores: LmdbStores) {
     this.#options = options;
     this.#stores = stores;
+    this.#diskScan = new GaplessScan(stores);
     this.#digests = this.#stores.readDigests();
     this.#keyDbi = this.#stores.key.db.dbi;
     this.#queue = new SegmentQueue(new BlockPool(poolBytesMax));
@@ -309,7 +312,12 @@ export class LmdbBackend implements Backend {
   }
 
   pinRecords(): RecordPin | undefined {
-    return this.#pins.acquire(this.#firstUnflushedMain);
+    const pin = this.#pins.acquire(this.#firstUnflushedMain);
+    const digests = pin?.state.digests() ?? null;
+    // A corrupt meta page can make native code take the previous commit for the newest one.
+    if (digests === null || Digests.consistentIndexOf(digests) >= this.#flushedIndex) return pin;
+    pin?.release();
+    return undefined;
   }
 
   prefetchRecord(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean {
@@ -324,14 +332,16 @@ export class LmdbBackend implements Backend {
   }
 
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean {
-    if (position.main < this.#queue.firstMain) {
-      const visited = this.#stores.scan(position, limits, visitor, this.#queue.firstMain);
-      if (visited > 0) {
-        const pin = this.pinRecords();
-        pin?.state.readAhead(position.main, position.sub - 1);
-        pin?.release();
-        return true;
-      }
+    const { main, sub } = position;
+    if (main < this.#firstUnflushedMain) {
+      const visited = this.#diskScan.scan(position, limits, visitor, this.#firstUnflushedMain);
+      const pin = this.pinRecords();
+      // A page that hides the last records of a revision leaves no gap.
+      const problem = pin?.state.findPageError(main, sub, position.main, position.sub) ?? null;
+      if (visited > 0) pin?.state.readAhead(position.main, position.sub - 1);
+      pin?.release();
+      if (problem !== null) throw corruptionError(problem);
+      if (visited > 0) return true;
     }
     return this.#queue.scan(position, limits, visitor);
   }
@@ -507,6 +517,7 @@ export class LmdbBackend implements Backend {
       });
     }
     this.#stores = stores;
+    this.#diskScan = new GaplessScan(stores);
     // The digests are kept, because they also cover the queued segments.
     this.#digests.paddingBytesPeak = 0;
     this.#sizes = undefined;

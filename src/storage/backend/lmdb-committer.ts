@@ -98,7 +98,7 @@ export class LmdbCommitter {
   #write(): void {
     this.#onWriting?.();
     this.#isWritingPages = true;
-    this.env.startWriting(this.#queue.at(0).address, this.#callback);
+    this.env.startWriting(this.#queue.at(0).address, this.#newCallback());
   }
 
   /** Stops starting transactions. Resolves when the one in flight is flushed; never resolves if it fails. */
@@ -114,19 +114,26 @@ export class LmdbCommitter {
     this.start();
   }
 
-  readonly #callback = writeCallback({
-    visible: () => {
-      this.#isWritingPages = false;
-      this.#writtenNs = process.hrtime.bigint();
-    },
-    ended: (status) => {
-      this.#isWritingPages = false;
-      if (this.#failed) return;
-      if (status !== 0) this.#fail(describeStatus(status));
-      else if (this.writeBack === null) this.env.sync(this.#onSync);
-      else this.writeBack().then(() => this.#onSync(), this.#onSync);
-    },
-  });
+  #newCallback(): (status: number) => void {
+    const previousId = this.env.info().lastTxnId;
+    let hasEnded = false;
+    return writeCallback({
+      visible: () => {
+        this.#isWritingPages = false;
+        this.#writtenNs = process.hrtime.bigint();
+        // LMDB's flush loops forever unless this transaction has the highest ID in the meta pages.
+        if (!hasEnded && this.env.info().lastTxnId <= previousId) this.#fail("a meta page of the file is corrupt");
+      },
+      ended: (status) => {
+        hasEnded = true;
+        this.#isWritingPages = false;
+        if (this.#failed) return;
+        if (status !== 0) this.#fail(describeStatus(status));
+        else if (this.writeBack === null) this.env.sync(this.#onSync);
+        else this.writeBack().then(() => this.#onSync(), this.#onSync);
+      },
+    });
+  }
 
   readonly #onSync = (error?: Error): void => {
     if (this.#failed) return;

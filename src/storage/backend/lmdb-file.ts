@@ -11,6 +11,7 @@
  * (The last page may legitimately lie past the end: pages allocated and freed in one transaction are never written.)
  */
 import {
+  appendFileSync,
   closeSync,
   existsSync,
   fstatSync,
@@ -22,6 +23,7 @@ import {
   rmSync,
   statSync,
 } from "node:fs";
+import { constants } from "node:os";
 import { dirname, resolve } from "node:path";
 import { keepOwner, linkOrCopy, syncPath } from "../../platform/base/index.js";
 import {
@@ -34,6 +36,8 @@ import { StoreCorruptError } from "./checks.js";
 import { canDeferVerification, clearUnverifiedMark, markUnverified } from "./unverified-mark.js";
 
 const lockSuffix = "-lock";
+/** Size of a reader table for 1,024 readers, in whole pages. */
+const lockBytes = 68 << 10;
 const makingSuffix = ".making";
 const rebuildSuffix = ".rebuild";
 
@@ -48,6 +52,7 @@ const pageSizeAt = 48;
 const freeRootAt = 88;
 const mainRootAt = 136;
 const lastPageAt = 144;
+const transactionAt = 152;
 const noPage = 0xffff_ffff_ffff_ffffn;
 const metaBytes = 160;
 const pageSizeMin = 512;
@@ -97,7 +102,8 @@ function pageOf(meta: DataView, at: number): bigint {
 }
 
 const advice =
-  "Nothing was changed. Replace this member (member remove, member add with an empty data directory), or restore a snapshot";
+  "Nothing was changed. Replace this member (member remove, member add with an empty data directory), or restore a snapshot. " +
+  "If this is the last copy of the data, etcdutl snapshot salvage --skip-corrupt saves what is intact (docs/recovery.md)";
 
 /**
  * Starts, on another thread, the check that opening a member's database waits for, unless that check is short. The file
@@ -133,6 +139,24 @@ export function isEnvironmentFile(path: string): boolean {
   }
 }
 
+/**
+ * Returns false if the newest meta page and its flushed copy name different roots. A flipped bit there can select a
+ * complete earlier state, which passes every other check. A concurrent commit can cause the same result once.
+ */
+export function doMetaPagesAgree(dbPath: string): boolean {
+  const fd = openSync(dbPath, "r");
+  try {
+    const first = readMeta(fd, 0);
+    const pageSize = first.getUint32(pageSizeAt, true);
+    const [second, flushed] = [readMeta(fd, pageSize), readMeta(fd, pageSize >>> 1)];
+    const idOf = (meta: DataView): bigint => meta.getBigUint64(transactionAt, true);
+    const newest = idOf(first) >= idOf(second) ? first : second;
+    return idOf(newest) !== idOf(flushed) || pageOf(newest, mainRootAt) === pageOf(flushed, mainRootAt);
+  } finally {
+    closeSync(fd);
+  }
+}
+
 /** Links or copies the LMDB file at `path` to `dbPath`, to be used as an environment. Throws if it is corrupt. */
 export function linkEnvironmentFile(path: string, dbPath: string): void {
   linkOrCopy(path, dbPath);
@@ -147,6 +171,25 @@ export function environmentInode(dbPath: string): bigint {
 /** Returns the path of LMDB's reader table for the environment. */
 export function environmentLockPath(dbPath: string): string {
   return dbPath + lockSuffix;
+}
+
+/**
+ * Creates the reader table if it is missing. LMDB would create a sparse file and write to it through a memory map, which
+ * raises SIGBUS on a full disk.
+ */
+export function allocateLockFile(dbPath: string): void {
+  const path = environmentLockPath(dbPath);
+  if (existsSync(path)) return;
+  try {
+    appendFileSync(path, new Uint8Array(lockBytes), { mode: 0o600 });
+  } catch (error) {
+    const { code, errno } = error as NodeJS.ErrnoException;
+    // LMDB reports other errors itself, and needs no table on a read-only file system.
+    if (errno !== -constants.errno.ENOSPC && errno !== -constants.errno.EDQUOT) return;
+    rmSync(path, { force: true });
+    const message = `cannot create ${path}: no space left on device. Free ${lockBytes >> 10} KiB there, and try again`;
+    throw Object.assign(new Error(message, { cause: error }), { code });
+  }
 }
 
 /** Returns where the environment that will replace `dbPath` is built. */

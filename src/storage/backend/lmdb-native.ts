@@ -60,7 +60,7 @@ export interface LmdbEnv {
   stat(): TreeStat;
   /** Our addition: see `free_space_measure` in native/lmdb/free-space.c. Returns an LMDB status. */
   measureFreeSpace(bytes: Float64Array): number;
-  info(): { lastPageNumber: number };
+  info(): { lastPageNumber: number; lastTxnId: number };
 }
 
 /** Page statistics of one B-tree. */
@@ -79,6 +79,8 @@ const lmdbErrors: Readonly<Record<number, string>> = {
   [-30793]: "MDB_INVALID: not an LMDB file",
   [-30792]: "MDB_MAP_FULL: the map is full",
   [-30788]: "MDB_TXN_FULL",
+  [-30784]: "MDB_INCOMPATIBLE: the file is corrupt",
+  [-30782]: "MDB_BAD_TXN: a page could not be changed, probably because the file is corrupt",
   [-30781]: "MDB_BAD_VALSIZE",
 };
 

@@ -18,6 +18,8 @@ import { checkAddressSpace, mapBytesFor } from "./address-space.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import type { BackendEntry, RecordVisitor, ScanLimits, ScanPosition } from "./backend.js";
 import {
+  addToDigest,
+  checkDigest,
   checksDatabase,
   checksKey,
   checksumBytes,
@@ -25,15 +27,22 @@ import {
   Digests,
   layoutVersion,
   corruptEntryError,
+  corruptionError,
   withChecksum,
 } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
-import { prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
+import { allocateLockFile, prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
 import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { openLmdb } from "./lmdb-package.js";
 import { RecordUnpacker } from "./record-unpacker.js";
-import { revisionKeyBytes, RevisionKeyReader, tombstoneKeyBytes, writeRevisionKey } from "./revision-key.js";
+import {
+  revisionKeyBytes,
+  RevisionKeyError,
+  RevisionKeyReader,
+  tombstoneKeyBytes,
+  writeRevisionKey,
+} from "./revision-key.js";
 import type { FileUsage } from "./sizes.js";
 
 /**
@@ -157,6 +166,7 @@ export function environmentOptions(dbPath: string, quotaBytes: number): object {
 }
 
 function openEnvironment(dbPath: string, options: object): RootDatabase & DatabaseInternals {
+  allocateLockFile(dbPath);
   try {
     return openLmdb(options) as RootDatabase & DatabaseInternals;
   } catch (error) {
@@ -300,13 +310,15 @@ export class LmdbStores {
   /** Returns copies of all entries of a small bucket. */
   readEntries(bucket: SmallBucket): BackendEntry[] {
     const entries: BackendEntry[] = [];
+    const found = { count: 0, sum: 0 };
     for (const { key, value: stored } of this.small(bucket).getRange({})) {
-      checkStored(bucket, key, stored, stored.length);
+      addToDigest(found, bucket, key, checkStored(bucket, key, stored, stored.length));
       entries.push({
         key: Uint8Array.from(key),
         value: Uint8Array.from(stored.subarray(0, stored.length - checksumBytes)),
       });
     }
+    checkDigest(found, this.readDigests().of(bucket), bucket);
     return entries;
   }
 
@@ -348,6 +360,8 @@ export class LmdbStores {
         bytes += size;
         if (bytes >= limits.bytes || visitor.hasEnough === true) break;
       }
+    } catch (error) {
+      throw error instanceof RevisionKeyError ? corruptionError('a key of the bucket "key" is not a revision') : error;
     } finally {
       decoder.visitor = undefined;
     }

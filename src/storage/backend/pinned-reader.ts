@@ -15,6 +15,7 @@ import {
 import type { BackendEntry, RecordsDigest } from "./backend.js";
 import { Bucket, buckets, type SmallBucket } from "./bucket.js";
 import {
+  addToDigest,
   checkDigest,
   checksDatabase,
   checksKey,
@@ -22,11 +23,12 @@ import {
   checksumsModulus,
   checkStored,
   corruptEntryError,
+  corruptionError,
   Digests,
   keyText,
 } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
-import { environmentInode } from "./lmdb-file.js";
+import { allocateLockFile, doMetaPagesAgree, environmentInode } from "./lmdb-file.js";
 import { environmentOptions } from "./lmdb-stores.js";
 import { openLmdb } from "./lmdb-package.js";
 import { entriesFromStored, hasNamesAsKeys } from "./long-keys.js";
@@ -67,6 +69,7 @@ class EntryView {
   keyEnd = 0;
   valueLength = 0;
   storedLength = 0;
+  checksum = 0;
   #stored: Uint8Array = new Uint8Array(0);
   readonly #unpacker = new RecordUnpacker();
   #isUnpacked = false;
@@ -79,7 +82,7 @@ class EntryView {
   };
 
   decode = (bytes: Uint8Array, size: number): number => {
-    checkStored(this.bucket, this.key, bytes, size);
+    this.checksum = checkStored(this.bucket, this.key, bytes, size);
     this.#stored = bytes;
     this.#isUnpacked = false;
     this.storedLength = size;
@@ -134,6 +137,7 @@ export class PinnedReader {
   constructor(dbPath: string, readOnly = false) {
     this.#dbPath = dbPath;
     this.#inode = environmentInode(dbPath);
+    allocateLockFile(dbPath);
     this.#root = openLmdb({ ...environmentOptions(dbPath, 0), readOnly });
     const { decode, readKey, writeKey } = this.#view;
     for (const name of buckets) {
@@ -158,6 +162,8 @@ export class PinnedReader {
    * between. Without `PinnedRead.records` there is no readahead, and a scan reads from disk one page at a time.
    */
   pin(): PinnedRead {
+    for (let tries = 1; !doMetaPagesAgree(this.#dbPath); tries++)
+      if (tries === pinTriesMax) throw corruptionError("the meta pages describe different trees");
     for (let tries = 1; ; tries++) {
       this.#root.resetReadTxn();
       const transaction = this.#root.useReadTransaction();
@@ -251,7 +257,10 @@ export class PinnedRead {
   open(bucket: Bucket, start: Uint8Array = firstKey): PinnedCursor {
     const database = this.#databases.get(bucket)!;
     const entries = database.getRange({ start, transaction: this.#transaction })[Symbol.iterator]();
-    const cursor = new LmdbEntryCursor(bucket, entries, this.#view, (closed) => this.#cursors.delete(closed));
+    const written = bucket === Bucket.Key ? null : this.#digestOf(bucket);
+    const cursor = new LmdbEntryCursor({ bucket, entries, written }, this.#view, (closed) =>
+      this.#cursors.delete(closed),
+    );
     this.#cursors.add(cursor);
     return hasNamesAsKeys(bucket) ? new SortedCursor(bucket, cursor) : cursor;
   }
@@ -280,9 +289,13 @@ export class PinnedRead {
 
   /** Throws `StoreCorruptError` unless `found` is the digest that this commit stored for its records. */
   checkRecordsDigest(found: RecordsDigest): void {
+    checkDigest(found, this.#digestOf(Bucket.Key));
+  }
+
+  #digestOf(bucket: Bucket): RecordsDigest {
     const stored = this.#digests;
     if (stored !== undefined) checkStored(checksDatabase, checksKey.digests, stored, stored.length);
-    checkDigest(found, Digests.decode(stored?.subarray(0, -checksumBytes)).of(Bucket.Key));
+    return Digests.decode(stored?.subarray(0, -checksumBytes)).of(bucket);
   }
 
   /** Verifies all records, and awaits `between` after each slice of them. Rejects with `StoreCorruptError`. */
@@ -347,16 +360,26 @@ class SortedCursor implements PinnedCursor {
   close(): void {}
 }
 
+interface EntrySource {
+  readonly bucket: Bucket;
+  readonly entries: Iterator<unknown>;
+  /** The digest that the entries must have. Null for records, whose scan can start anywhere. */
+  readonly written: RecordsDigest | null;
+}
+
 class LmdbEntryCursor implements PinnedCursor {
   readonly #bucket: Bucket;
   readonly #entries: Iterator<unknown>;
   readonly #view: EntryView;
   readonly #onClose: (cursor: LmdbEntryCursor) => void;
+  readonly #written: RecordsDigest | null;
+  readonly #found = { count: 0, sum: 0 };
   #closed = false;
 
-  constructor(bucket: Bucket, entries: Iterator<unknown>, view: EntryView, onClose: (cursor: LmdbEntryCursor) => void) {
+  constructor({ bucket, entries, written }: EntrySource, view: EntryView, onClose: (cursor: LmdbEntryCursor) => void) {
     this.#bucket = bucket;
     this.#entries = entries;
+    this.#written = written;
     this.#view = view;
     this.#onClose = onClose;
   }
@@ -364,8 +387,12 @@ class LmdbEntryCursor implements PinnedCursor {
   next(): boolean {
     if (this.#closed) return false;
     this.#view.bucket = this.#bucket;
-    if (this.#entries.next().done !== true) return true;
+    if (this.#entries.next().done !== true) {
+      if (this.#written !== null) addToDigest(this.#found, this.#bucket, this.key, this.#view.checksum);
+      return true;
+    }
     this.#end();
+    if (this.#written !== null) checkDigest(this.#found, this.#written, this.#bucket);
     return false;
   }
 

@@ -36,7 +36,7 @@ function readUint64(bytes: Uint8Array, at: number): number {
   const high = bytes[at]! * 0x100_0000 + ((bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!);
   const low = bytes[at + 4]! * 0x100_0000 + ((bytes[at + 5]! << 16) | (bytes[at + 6]! << 8) | bytes[at + 7]!);
   const value = high * twoTo32 + low;
-  if (!Number.isSafeInteger(value)) throw new Error(`backend: unsafe revision ${value} in the key bucket`);
+  if (!Number.isSafeInteger(value)) throw new RevisionKeyError(`backend: unsafe revision ${value} in the key bucket`);
   return value;
 }
 

@@ -2,6 +2,7 @@
  * Hashes the records of the `key` bucket. Native threads hash those on disk, then the rest is hashed here in time
  * slices.
  */
+import { corruptionError } from "../backend/index.js";
 import type { HistoryOptions } from "./contract.js";
 import type { HashRules, KeyHasher } from "./key-hasher.js";
 import type { RevisionSet } from "./key-index-revision-set.js";
@@ -41,11 +42,11 @@ async function hashFile(options: HistoryOptions, rules: HashRules, hasher: KeyHa
   const pin = backend.pinRecords!();
   if (pin === undefined) return 0;
   const endRevision = Math.min(pin.endMain, revision + 1);
-  return new Promise((resolve) => {
+  return new Promise((resolve, reject) => {
     reads.hash(pin.state, { crc: hasher.finish(), compactRevision, endRevision }, kept, (report) => {
       pin.release();
-      // On corruption, fall back to a scan from the start, which will hit the same record and throw.
-      if (report.corruptMain > 0) return resolve(0);
+      if (report.corruptMain > 0)
+        return reject(corruptionError('a record of the bucket "key" fails its checksum or is missing'));
       hasher.resumeFrom(report.result);
       resolve(endRevision);
     });

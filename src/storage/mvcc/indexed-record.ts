@@ -1,11 +1,11 @@
 /** Reads records that the key index refers to. */
-import type { Backend, RecordView } from "../backend/index.js";
+import { corruptionError, type Backend, type RecordView } from "../backend/index.js";
 
 /**
  * Points `into` at a record that the index refers to. If it is missing, the file is corrupt and the member must stop.
  */
 export function readIndexed(backend: Backend, main: number, sub: number, into: RecordView): void {
   if (!backend.readRecord(main, sub, false, into)) {
-    throw new Error(`mvcc: revision ${main}.${sub} is in the index but not in the backend`);
+    throw corruptionError(`revision ${main}.${sub} is in the index but not in the backend`);
   }
 }

@@ -89,6 +89,13 @@ export class KeyValueReader {
     if (at !== end) throw new Error("mvcc: a stored record is truncated");
   }
 
+  /** Decodes only the key, from a record that may be corrupt. Returns false if it does not start with one. */
+  readKey(bytes: Uint8Array): boolean {
+    const hasLength = bytes.subarray(1, 5).some((byte) => byte < 0x80);
+    this.bytes = bytes;
+    return bytes[0] === 0x0a && hasLength && this.#field(0) <= bytes.length;
+  }
+
   readView(view: RecordView): void {
     this.read(view.bytes, view.start, view.end);
   }

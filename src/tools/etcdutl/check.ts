@@ -71,7 +71,7 @@ class Report {
     throw new CommandError(
       ExitCode.Error,
       "do not start this member with these files. Check the disk first. In a cluster, replace the member: run member remove, " +
-        "then member add with an empty data directory. Restore a single member from a snapshot (docs/disk.md)",
+        "then member add with an empty data directory. Restore a single member from a snapshot, or salvage its data (docs/disk.md)",
     );
   }
 }

@@ -16,6 +16,7 @@ const [check = "", force = ""] = await section("Continue from one member");
 const [status = "", fromDatabase = ""] = await section("Start from a database file");
 const [restore = "", start = ""] = await section("Restore from a snapshot");
 const [salvage = ""] = await section("An entry cannot be applied");
+const [skipCorrupt = ""] = await section("Salvage a corrupt database");
 const [verify = ""] = await section("Verify");
 const [fromOverwritten = ""] = await blocksOf("development-builds.md", "sh", "Data directory");
 const skip = process.platform !== "linux" && "needs several loopback addresses";
@@ -75,7 +76,7 @@ class Runbook {
 }
 
 test("every command block of the page is run here", async () => {
-  assert.equal((await blocksOf("recovery.md", "sh")).length, 10);
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 11);
 });
 
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {
@@ -141,6 +142,34 @@ test("a cluster that an entry has stopped recovers every write before that entry
   await Promise.all(hosts.map((host) => runbook.serve(host, start)));
   await runbook.assertRecovered(["a", "b", "c"]);
 });
+
+test(
+  "the last member is salvaged, with the writes in its WAL, although an old value is corrupt",
+  { skip },
+  async (t) => {
+    const runbook = await Runbook.open(t);
+    const alone = (commands: string): string => `cluster=n1=http://10.0.0.1:2380\n${commands.trim()}`;
+    await runbook.serve(1, alone(start));
+    await runbook.runCommands(1, "etcdctl put a first", "etcdctl put a second", "etcdctl put a third");
+    await runbook.stop();
+    const dataDir = (await runbook.runCommands(1, "echo /var/lib/etcd")).trim();
+    await commitEntries(dataDir, [encodeInternalRaftRequest({ header: { ID: 1n }, put: { key: Buffer.from("b") } })]);
+    await runbook.runCommands(1, "LC_ALL=C sed -i s/second/secone/g /var/lib/etcd/member/snap/db");
+    await assert.rejects(runbook.serve(1, alone(force)));
+    assert.match(runbook.operator.serving.get(1)!.log.at(-1)!, /salvage --skip-corrupt/);
+
+    const salvaged = await runbook.runCommands(1, `${skipCorrupt.trim()} 2>&1`);
+    await assertShownOutput(["recovery.md", "Salvage a corrupt database"], salvaged);
+    const fromFile = "etcdutl snapshot salvage /var/lib/other.db --database-file /var/lib/etcd/member/snap/db";
+    assert.match(await runbook.runCommands(1, `${fromFile} --skip-corrupt 2>&1`), /"revision":4,"losses":1/);
+    // Without a bump, which would hide whether the snapshot itself is marked as compacted.
+    await runbook.runCommands(1, alone(restore.replace(/--bump-revision.*/, "")));
+    await runbook.serve(1, alone(start));
+    const keys = await runbook.runCommands(1, "etcdctl put a fourth", "etcdctl get --prefix '' -w json");
+    assert.match(keys, /"create_revision":2,"mod_revision":6,"version":4.*"mod_revision":5.*"count":2/);
+    await assert.rejects(runbook.runCommands(1, "etcdctl get a --rev 3 2>&1"), { stdout: /has been compacted/ });
+  },
+);
 
 test("the surviving database of a directory in the old layout starts a cluster", { skip }, async (t) => {
   const runbook = await Runbook.open(t);

@@ -1,7 +1,7 @@
 //! Bucket digests: the number of entries and the sum of their checksums. They detect a lost or stale page, which the
 //! checksums of individual entries cannot.
 
-use super::{LmdbError, corrupt};
+use super::{LmdbError, compression, corrupt};
 
 /// Sums are reduced by this modulus so that JavaScript numbers represent them exactly.
 const SUM_MODULUS: u64 = 1 << 48;
@@ -16,6 +16,16 @@ impl Digest {
     pub fn add(&mut self, checksum: u32) {
         self.count += 1;
         self.sum = (self.sum + u64::from(checksum)) % SUM_MODULUS;
+    }
+
+    /// Adds the checksum that a stored record states, without verifying it.
+    pub fn add_record(&mut self, stored: &[u8]) {
+        if let Some((value, checksum)) = stored.split_last_chunk() {
+            self.add(compression::plain_checksum(
+                value,
+                u32::from_le_bytes(*checksum),
+            ));
+        }
     }
 
     pub fn merge(&mut self, other: &Self) {

@@ -11,6 +11,7 @@
 //! * `records.rs` reads individual records while LMDB has the file open, and `prefetch.rs` loads one into the page
 //!   cache.
 //! * `bbolt_reader.rs` reads the records of an etcd bbolt file, and `bulk_load.rs` writes them to a new LMDB file.
+//! * `salvage.rs` reads the intact entries of a file that fails the verification.
 //! * `bbolt_writer.rs` builds the trees of a bbolt file, from records or from any other entries.
 //!
 //! The stored format (`src/storage/backend/checks.ts`): each value ends with the CRC-32C of its key and value. The
@@ -31,6 +32,7 @@ mod page_runs;
 mod prefetch;
 pub mod reads;
 mod records;
+mod salvage;
 mod tree_walk;
 
 #[cfg(test)]
@@ -44,6 +46,7 @@ pub use prefetch::Prefetch;
 pub use records::{
     KEY_BYTES, LOOKUP_BATCH_SIZE, LeafFinder, RecordFile, Records, Revision, StoredRecord, Subtree,
 };
+pub use salvage::{BucketSalvage, SalvagedEntry};
 
 use crate::sync::lock;
 use digest::StoredDigests;

@@ -24,9 +24,19 @@ const OVERLAPPING_SYNC: u16 = 0x1000;
 /// transaction allocated and freed pages without writing them, or when a power failure persisted the meta page but not
 /// the new file length. LMDB's map has space for this many pages in any case.
 const PAGES_BEYOND_MAX: u64 = 1 << 24;
+/// Tree flag: the keys are integers. Set on the tree of free pages.
+pub const INTEGER_KEY: u16 = 0x08;
 /// Node flag: the value is stored on overflow pages.
 pub const BIG_DATA: u16 = 1;
 const SUB_DATA: u16 = 2;
+/// Size of a node's reference to overflow pages: their first number, a transaction ID and their count.
+const OVERFLOW_REF_BYTES: usize = 24;
+/// The page flags that LMDB acts on. The two highest belong only in memory, and keep a page from being written.
+const PAGE_FLAGS: u16 = 0xc06f;
+/// Meta page flags that we never set: encryption, and duplicate or reversed keys in the tree of free pages.
+const FOREIGN_META_FLAGS: u16 = 0x2076;
+/// Transaction IDs are keys in the tree of free pages, and must stay below those of its bitmap.
+const TRANSACTION_MAX: u64 = 1 << 61;
 
 /// A tree's descriptor (`MDB_db`): its root page and statistics.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,7 +112,18 @@ impl Meta {
         }
         // LMDB sizes its map for the largest of these, and cannot recover if mapping fails.
         let file_pages = file.metadata()?.len() / first.page_bytes as u64;
-        for Self { last_page, .. } in [&first, &second, &flushed] {
+        for Self {
+            last_page,
+            flags,
+            transaction,
+            ..
+        } in [&first, &second, &flushed]
+        {
+            if flags & FOREIGN_META_FLAGS != 0 || *transaction > TRANSACTION_MAX {
+                return corrupt(format!(
+                    "a meta page has invalid flags {flags:#x} or transaction {transaction}"
+                ));
+            }
             if *last_page > file_pages + PAGES_BEYOND_MAX {
                 return corrupt(format!(
                     "the last page is {last_page}, but the file has {file_pages} pages"
@@ -135,10 +156,10 @@ impl Meta {
 
     fn has_same_state(&self, other: &Self) -> bool {
         let same_free = Tree {
-            flags: 0,
+            flags: self.flags & INTEGER_KEY,
             ..self.free.clone()
         } == Tree {
-            flags: 0,
+            flags: other.flags & INTEGER_KEY,
             ..other.free.clone()
         };
         same_free && self.main == other.main && self.last_page == other.last_page
@@ -216,6 +237,7 @@ pub struct Page<'a> {
 }
 
 /// A node of a branch or leaf, within its page.
+#[derive(Clone, Copy)]
 pub struct Node<'a> {
     pub key: &'a [u8],
     low: u32,
@@ -237,7 +259,7 @@ pub enum ValueLocation<'a> {
 
 impl<'a> Page<'a> {
     pub fn parse(bytes: &'a [u8], number: u64) -> Result<Self, LmdbError> {
-        let kind = match u16_at(bytes, 18) & 0x6f {
+        let kind = match u16_at(bytes, 18) & PAGE_FLAGS {
             0x01 => Kind::Branch,
             0x02 => Kind::Leaf,
             0x04 => Kind::Overflow,
@@ -263,6 +285,77 @@ impl<'a> Page<'a> {
             ));
         }
         Ok(page)
+    }
+
+    /// Parses a branch or leaf whose header may be corrupt. Overwrites the fields that a reader can do without.
+    pub fn parse_corrupt(bytes: &'a mut [u8], number: u64, expected: Kind) -> Self {
+        let kind = Page::parse(bytes, number).map_or(expected, |page| page.kind);
+        let lower = u16_at(bytes, 20).min((bytes.len() - HEADER_BYTES) as u16);
+        bytes[20..22].copy_from_slice(&lower.to_le_bytes());
+        bytes[22..24].fill(0);
+        Self {
+            bytes,
+            kind,
+            number,
+        }
+    }
+
+    /// Checks what LMDB relies on beyond the fields that `parse` covers. `transaction` is the last committed one. LMDB
+    /// takes a page of a later transaction for its private copy, and writes to the read-only map. The nodes must fill
+    /// the page from the free space on, which shows that their count and their lengths are right.
+    pub fn verify(&self, transaction: u64) -> Result<(), LmdbError> {
+        let (number, writer) = (self.number, u64_at(self.bytes, 8));
+        if writer > transaction {
+            return corrupt(format!(
+                "page {number} is from transaction {writer}, but the last one is {transaction}"
+            ));
+        }
+        if self.kind == Kind::Overflow {
+            return Ok(());
+        }
+        let mut end = HEADER_BYTES + u16_at(self.bytes, 22) as usize;
+        for i in 0..self.node_count() {
+            let node = self.node(i)?;
+            let value_bytes = match (self.kind, node.flags) {
+                (Kind::Branch, _) => 0,
+                (_, BIG_DATA) => OVERFLOW_REF_BYTES,
+                (_, 0 | SUB_DATA) => node.low as usize,
+                _ => return corrupt(format!("node {i} of page {number} has invalid flags")),
+            };
+            end += (NODE_BYTES + node.key.len() + value_bytes).next_multiple_of(2);
+        }
+        if end != self.bytes.len() {
+            return corrupt(format!(
+                "the nodes of page {number} do not match its header"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that the keys ascend bytewise, as a binary search assumes.
+    pub fn verify_order(&self) -> Result<(), LmdbError> {
+        let mut last: &[u8] = &[];
+        for i in usize::from(self.kind == Kind::Branch)..self.node_count() {
+            let key = self.node(i)?.key;
+            if key <= last {
+                return corrupt(format!("node {i} of page {} is out of order", self.number));
+            }
+            last = key;
+        }
+        Ok(())
+    }
+
+    /// Like `verify`, for the first overflow page of `node`. LMDB frees as many pages as this header states.
+    pub fn verify_overflow(&self, node: &Node, transaction: u64) -> Result<(), LmdbError> {
+        if node.data.get(16..OVERFLOW_REF_BYTES)
+            != Some(&self.overflow_page_count().to_le_bytes()[..])
+        {
+            return corrupt(format!(
+                "overflow page {} has another page count than its node",
+                self.number
+            ));
+        }
+        self.verify(transaction)
     }
 
     /// Returns the offset of node `i`'s value within the page.
@@ -336,7 +429,7 @@ impl<'a> Node<'a> {
                 .filter(|data| data.len() == TREE_BYTES)
                 .map(ValueLocation::Tree),
             BIG_DATA => {
-                let at = self.data.get(..24)?;
+                let at = self.data.get(..OVERFLOW_REF_BYTES)?;
                 Some(ValueLocation::Overflow {
                     page: u64_at(at, 0),
                     bytes: size,

@@ -4,9 +4,10 @@
 //! transaction can still see. The caller of `newest` must therefore hold an LMDB read transaction on that state for as
 //! long as it uses the records.
 
+use super::digest::{Digest, StoredDigests};
 use super::mmap::Mmap;
 use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, ValueLocation};
-use super::{LmdbError, Prefetch, compression, corrupt};
+use super::{LmdbError, Prefetch, checked_value, compression, corrupt};
 use crate::sync::lock;
 use std::fs::File;
 use std::io;
@@ -62,6 +63,7 @@ struct Pages {
     map: Arc<Mmap>,
     page_bytes: usize,
     last_page: u64,
+    transaction: u64,
 }
 
 impl RecordFile {
@@ -93,6 +95,7 @@ impl RecordFile {
             map: self.map(length)?,
             page_bytes: meta.page_bytes,
             last_page: meta.last_page,
+            transaction: meta.transaction,
         };
         match pages.bucket(&meta.main, KEY_BUCKET_NAME)? {
             Some(tree) => Ok(Records {
@@ -206,6 +209,43 @@ impl Records {
         }
     }
 
+    /// Verifies the branches and leaves that hold the revisions `from` to `to`, but not the values.
+    ///
+    /// # Errors
+    /// Fails if one of these pages is corrupt.
+    pub fn verify_pages(&self, from: Revision, to: Revision) -> Result<(), LmdbError> {
+        let mut pending = Vec::from_iter(self.root());
+        while let Some(Subtree { page, levels }) = pending.pop() {
+            let page = self.pages.page(page, levels <= 1)?;
+            page.verify(self.transaction())?;
+            page.verify_order()?;
+            if page.kind == Kind::Branch {
+                let after =
+                    |revision: Revision| first_greater(&page, revision.0, &key_of(revision), 1);
+                for i in after(from)? - 1..after(to)? {
+                    pending.push(Subtree {
+                        page: page.node(i)?.child(),
+                        levels: levels - 1,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless `found` is the digest that was stored for the records. A new environment has none.
+    pub(super) fn check_digest(&self, found: &Digest) -> Result<(), LmdbError> {
+        let Some(stored) = self.digests()? else {
+            return Ok(());
+        };
+        let (digests, _) = checked_value("checks", DIGESTS, stored)?;
+        StoredDigests::decode(Some(digests))?.check(b"key", "key", found)
+    }
+
+    pub(super) fn transaction(&self) -> u64 {
+        self.pages.transaction
+    }
+
     pub(super) fn file(&self) -> &File {
         &self.pages.map.file
     }
@@ -299,7 +339,8 @@ impl Records {
     }
 
     /// Verifies the records of a subtree and extends `crc` with their keys and values, in revision order. `filter`
-    /// returns whether to include a key's record, or `None` to stop. Returns the CRC and the number of bytes hashed.
+    /// returns whether to include a key's record. Returns the CRC and the number of bytes hashed. All records are added
+    /// to `digest`.
     ///
     /// # Errors
     /// Fails if a page is corrupt or a record fails its checksum.
@@ -307,21 +348,20 @@ impl Records {
         &self,
         part: &Subtree,
         crc: u32,
-        filter: &dyn Fn(&[u8]) -> Option<bool>,
+        filter: &dyn Fn(&[u8]) -> bool,
+        digest: &mut Digest,
     ) -> Result<(u32, usize), LmdbError> {
         let mut hash = (crc, 0);
         let mut buffer = Vec::new();
         self.pages
             .visit_subtree(part.page, part.levels, &mut |key, location| {
-                let Some(is_included) = filter(key) else {
-                    return Ok(false);
-                };
                 let stored = self.pages.value(location)?;
                 let Some((crc, length)) = compression::hash(hash.0, key, stored, &mut buffer)
                 else {
                     return corrupt("a record fails its checksum");
                 };
-                if is_included {
+                digest.add_record(stored);
+                if filter(key) {
                     hash = (crc, hash.1 + length);
                 }
                 Ok(true)
@@ -337,6 +377,8 @@ pub struct LeafCursor {
     branches: Vec<(u64, usize)>,
     /// The root page, until the first leaf has been visited.
     root: Option<u64>,
+    /// Digest of the records visited so far.
+    digest: Digest,
 }
 
 impl LeafCursor {
@@ -346,19 +388,21 @@ impl LeafCursor {
             root: records.tree.root,
             records,
             branches: Vec::new(),
+            digest: Digest::default(),
         }
     }
 
     /// Visits the key and stored value of each record on the next leaf. Returns false if no leaf is left.
     ///
     /// # Errors
-    /// Fails if a page is corrupt or the visitor fails.
+    /// Fails if a page is corrupt, the visitor fails, or the end is reached without all records.
     pub fn visit_next_leaf(&mut self, visit: &mut RecordVisit<'_>) -> Result<bool, LmdbError> {
         let next = match self.root.take() {
             Some(root) => Some(root),
             None => self.next_child()?,
         };
         let Some(mut number) = next else {
+            self.records.check_digest(&self.digest)?;
             return Ok(false);
         };
         let Records { pages, tree, .. } = &*self.records;
@@ -367,7 +411,9 @@ impl LeafCursor {
             number = pages.page(number, false)?.node(0)?.child();
         }
         pages.visit_subtree(number, 1, &mut |key, location| {
-            visit(key, pages.value(location)?)?;
+            let stored = pages.value(location)?;
+            self.digest.add_record(stored);
+            visit(key, stored)?;
             Ok(true)
         })
     }

@@ -2,7 +2,7 @@
 //! be on the free list.
 
 use super::digest::Digest;
-use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, Value, ValueLocation};
+use super::page::{HEADER_BYTES, INTEGER_KEY, Kind, Meta, Node, Page, Tree, Value, ValueLocation};
 use super::{LmdbError, corrupt};
 use crate::little_endian::u64_at;
 use std::fs::File;
@@ -11,8 +11,6 @@ use std::thread;
 
 /// Maximum depth of an LMDB tree.
 const DEPTH_MAX: u16 = 32;
-/// Tree flag: the keys are integers. Set on the tree of free pages.
-const INTEGER_KEY: u16 = 0x08;
 /// Flag that lmdb-js sets on trees that use its own key comparison, which is bytewise.
 const TREE_FLAGS: u16 = 0x100;
 
@@ -27,6 +25,7 @@ pub struct TreeWalker<'f> {
     file: &'f File,
     page_bytes: usize,
     last_page: u64,
+    transaction: u64,
     file_pages: u64,
     /// Read-ahead buffer. It holds consecutive pages from `read_ahead_start` on.
     read_ahead: Vec<u8>,
@@ -157,6 +156,7 @@ impl<'f> TreeWalker<'f> {
             file,
             page_bytes: meta.page_bytes,
             last_page: meta.last_page,
+            transaction: meta.transaction,
             file_pages: file.metadata()?.len() / meta.page_bytes as u64,
             read_ahead: Vec::new(),
             read_ahead_start: 0,
@@ -263,6 +263,7 @@ impl<'f> TreeWalker<'f> {
         self.mark_reached(number, 1)?;
         let bytes = self.read_tree_page(number)?;
         let page = Page::parse(&bytes, number)?;
+        page.verify(self.transaction)?;
         if page.kind != Kind::Branch || page.node_count() == 0 {
             return corrupt(format!(
                 "page {number} of bucket \"{}\" has the unexpected type {:?}",
@@ -337,6 +338,7 @@ impl<'f> TreeWalker<'f> {
         self.mark_reached(number, 1)?;
         let bytes = self.read_tree_page(number)?;
         let page = Page::parse(&bytes, number)?;
+        page.verify(self.transaction)?;
         let kind = if depth == progress.tree.depth {
             Kind::Leaf
         } else {
@@ -391,7 +393,7 @@ impl<'f> TreeWalker<'f> {
                 },
             ),
             Some(ValueLocation::Overflow { page, bytes }) => {
-                progress.found.overflows += self.read_overflow(page, bytes)?;
+                progress.found.overflows += self.read_overflow(node, page, bytes)?;
                 let value = &self.overflow[HEADER_BYTES..HEADER_BYTES + bytes];
                 visit(
                     node.key,
@@ -410,7 +412,7 @@ impl<'f> TreeWalker<'f> {
     }
 
     /// Reads a value's overflow pages into `self.overflow` and returns their number.
-    fn read_overflow(&mut self, number: u64, bytes: usize) -> Result<u64, LmdbError> {
+    fn read_overflow(&mut self, node: &Node, number: u64, bytes: usize) -> Result<u64, LmdbError> {
         let pages = (HEADER_BYTES + bytes).div_ceil(self.page_bytes);
         self.mark_reached(number, pages as u64)?;
         let mut buffer = std::mem::take(&mut self.overflow);
@@ -423,6 +425,7 @@ impl<'f> TreeWalker<'f> {
                 "page {number} is not an overflow page for a value of {bytes} bytes"
             ));
         }
+        header.verify_overflow(node, self.transaction)?;
         self.overflow = buffer;
         // A value that replaces a longer one of the same transaction keeps all of its pages.
         self.mark_reached(number + pages as u64, allocated - pages as u64)?;
@@ -498,11 +501,20 @@ impl<'f> TreeWalker<'f> {
                 Some(_) => corrupt(UNDECODABLE_FREE_LIST),
             }
         })?;
+        // A page that is listed twice would be allocated twice. Only our allocator, which writes the regions, is known
+        // never to list one twice.
+        let has_regions = previous_key >= Some(REGION_KEY);
+        let mut previous_end = 0;
+        free.sort_unstable();
         for (first, count) in free {
             let end = first.saturating_add(count);
             if first < 2 || end > self.last_page.saturating_add(1) {
                 return corrupt(format!("the free list refers to nonexistent page {first}"));
             }
+            if has_regions && first < previous_end {
+                return corrupt(format!("page {first} is on the free list twice"));
+            }
+            previous_end = end;
             for page in first..end {
                 let reached = self
                     .reached

@@ -3,7 +3,7 @@
 
 use super::{CorruptRecord, Read, ReadStep, submit, thread_count};
 use crate::lmdb::records::revision_of;
-use crate::lmdb::{KEY_BYTES, Records, Subtree};
+use crate::lmdb::{Digest, KEY_BYTES, Records, Subtree};
 use crate::queue::mailbox::Mailbox;
 use crate::sync::lock;
 use std::mem;
@@ -74,6 +74,8 @@ struct Progress {
     chunks: Vec<(u32, usize)>,
     /// Number of chunks being read.
     in_flight: usize,
+    /// Digest of all records in the finished chunks, including those that are not hashed.
+    digest: Digest,
     is_corrupt: bool,
     is_reported: bool,
 }
@@ -114,9 +116,11 @@ impl HashKvRead {
         progress.in_flight += 1;
         drop(progress);
         let filter = |key: &[u8]| self.rules.includes(key);
-        let chunk = first.and_then(|chunk| self.records.hash(&chunk, 0, &filter));
+        let mut digest = Digest::default();
+        let chunk = first.and_then(|chunk| self.records.hash(&chunk, 0, &filter, &mut digest));
         let mut progress = lock(&self.progress);
         progress.in_flight -= 1;
+        progress.digest.merge(&digest);
         match chunk {
             Ok(chunk) => progress.chunks[number] = chunk,
             Err(_) => {
@@ -129,8 +133,7 @@ impl HashKvRead {
 }
 
 impl Read for Arc<HashKvRead> {
-    /// The thread that finishes last reports the result. On corruption it reports a placeholder revision; the caller
-    /// finds the actual one by rereading the records.
+    /// The thread that finishes last reports the result. On corruption it reports a placeholder revision.
     fn read(&self) -> Result<ReadStep, CorruptRecord> {
         let did_read = self.read_chunk();
         let mut progress = lock(&self.progress);
@@ -140,7 +143,7 @@ impl Read for Arc<HashKvRead> {
         if progress.in_flight > 0 || mem::replace(&mut progress.is_reported, true) {
             return Ok(ReadStep::Detached);
         }
-        if progress.is_corrupt {
+        if progress.is_corrupt || self.records.check_digest(&progress.digest).is_err() {
             return Err(CorruptRecord { main: 1, sub: 0 });
         }
         let join = |crc, &(next, length): &(u32, usize)| crc32c::crc32c_combine(crc, next, length);
@@ -150,19 +153,19 @@ impl Read for Arc<HashKvRead> {
 }
 
 impl HashRules {
-    /// Returns whether to hash the record with this key, or `None` if neither it nor any later record is hashed.
-    fn includes(&self, key: &[u8]) -> Option<bool> {
-        let (main, sub) = revision_of(key)?;
-        if main >= self.end_revision {
-            return None;
-        }
+    /// Returns whether to hash the record with this key.
+    fn includes(&self, key: &[u8]) -> bool {
+        let Some((main, sub)) = revision_of(key).filter(|(main, _)| *main < self.end_revision)
+        else {
+            return false;
+        };
         let age = self.compact_revision - main.cast_signed();
         if age < 0 {
-            return Some(true);
+            return true;
         }
         let is_kept = self.kept.mains.is_empty() || self.kept.has(main, sub);
         let is_tombstone = key.len() > KEY_BYTES;
-        Some(is_kept && !(age == 0 && is_tombstone))
+        is_kept && !(age == 0 && is_tombstone)
     }
 }
 

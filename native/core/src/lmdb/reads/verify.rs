@@ -5,7 +5,7 @@
 //! whereas it counts an access through the memory map as a use.
 
 use super::{CorruptRecord, Read, ReadStep};
-use crate::lmdb::page::{HEADER_BYTES, Kind, Page, ValueLocation};
+use crate::lmdb::page::{HEADER_BYTES, Kind, Node, Page, ValueLocation};
 use crate::lmdb::page_runs::PageRuns;
 use crate::lmdb::records::{key_of, overflow_value, revision_of};
 use crate::lmdb::{KEY_BYTES, LmdbError, Records, Revision, compression, corrupt, split_checked};
@@ -44,6 +44,7 @@ pub struct Verification {
 enum Source<'l> {
     Leaf(&'l [u8]),
     Overflow {
+        node: Node<'l>,
         page: u64,
         bytes: usize,
         at: Range<usize>,
@@ -77,8 +78,15 @@ impl Verification {
         for (key, source) in found {
             let stored = match source {
                 Source::Leaf(stored) => stored,
-                Source::Overflow { page, bytes, at } => {
-                    overflow_value(&output.values[at], page, bytes, page_bytes)?
+                Source::Overflow {
+                    node,
+                    page,
+                    bytes,
+                    at,
+                } => {
+                    let pages = &output.values[at];
+                    Page::parse(pages, page)?.verify_overflow(&node, self.records.transaction())?;
+                    overflow_value(pages, page, bytes, page_bytes)?
                 }
             };
             output.numbers.extend(summarize(key, stored)?);
@@ -100,6 +108,8 @@ impl Verification {
             if leaf.kind != Kind::Leaf || leaf.node_count() == 0 {
                 return corrupt(format!("page {number} is not a leaf with records"));
             }
+            leaf.verify(self.records.transaction())?;
+            leaf.verify_order()?;
             for i in 0..leaf.node_count() {
                 let node = leaf.node(i)?;
                 let follows = match found.last() {
@@ -119,7 +129,15 @@ impl Verification {
                         let page_bytes = self.records.page_bytes();
                         let pages = (HEADER_BYTES + bytes).div_ceil(page_bytes);
                         let at = runs.add(self.records.offset_of(page, pages)?, pages * page_bytes);
-                        (Source::Overflow { page, bytes, at }, bytes)
+                        (
+                            Source::Overflow {
+                                node,
+                                page,
+                                bytes,
+                                at,
+                            },
+                            bytes,
+                        )
                     }
                     _ => return corrupt(format!("node {i} of page {number} is invalid")),
                 };

@@ -1,0 +1,41 @@
+/** Flips a bit in each field of each kind of LMDB page. `SEED` selects the bits. */
+import assert from "node:assert/strict";
+import { spawnSync, type SpawnSyncReturns } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
+
+const program = fileURLToPath(new URL("flipped-bits.test-support.js", import.meta.url));
+const seed = process.env["SEED"] ?? "1";
+const skip = process.platform !== "linux" && "the crash handler is only available on Linux";
+
+function run(
+  dir: string,
+  mode: "stopped" | "running",
+  firstTrial: number,
+): SpawnSyncReturns<string> & { trial: string } {
+  const options = { encoding: "utf8", timeout: 600_000, killSignal: "SIGKILL" } as const;
+  const result = spawnSync(process.execPath, [program, dir, mode, seed, String(firstTrial)], options);
+  return { ...result, trial: result.stdout.trim().split("\n").at(-1)! };
+}
+
+test("a bit that flips while the store is closed fails the verification, or affects no read and no write", (t) => {
+  const { status, trial, stderr } = run(temporaryDirOf(t), "stopped", 0);
+  assert.equal(status, 0, `seed ${seed}, trial ${trial}: ${stderr}`);
+});
+
+test(
+  "a bit that flips while the store is open leads to correct results or an error about the database",
+  { skip },
+  (t) => {
+    const dir = temporaryDirOf(t);
+    for (let next = 0; ;) {
+      const { status, trial, stderr } = run(dir, "running", next);
+      if (status === 0) return;
+      const explanation = /"fatal".*page.* is corrupt|^commit failed: .*corrupt|^StoreCorruptError: /m;
+      assert.match(stderr, explanation, `seed ${seed}, trial ${trial}: ${stderr}`);
+      assert.notEqual(trial, "", stderr);
+      next = Number.parseInt(trial) + 1;
+    }
+  },
+);
