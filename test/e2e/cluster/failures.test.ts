@@ -19,6 +19,7 @@ import {
   putWithLease,
   readMetric,
   FreezableDisk,
+  stableLeaderFlags,
   temporaryDirOf,
   until,
   type ClusterMember,
@@ -50,6 +51,7 @@ const follower = async (cluster: Cluster): Promise<ClusterMember> => {
 async function startWithFreezableLeader(
   t: TestContext,
   commands: (typeof ours)[],
+  flags: readonly string[] = [],
 ): Promise<{ cluster: Cluster; disk: FreezableDisk } | string> {
   const disks: (FreezableDisk | string)[] = [];
   const prepare = async ({ dataDir }: ClusterMember): Promise<void> => {
@@ -57,7 +59,7 @@ async function startWithFreezableLeader(
     await mkdir(dataDir);
     disks.push(FreezableDisk.mount(dataDir, `${dataDir}.image`, 400));
   };
-  const cluster = await Cluster.start(commands, [], { prepare });
+  const cluster = await Cluster.start(commands, flags, { prepare });
   const [disk] = disks;
   cluster.onStop(() => typeof disk === "object" && disk.unmount());
   t.after(() => cluster.stop());
@@ -121,7 +123,7 @@ describe("a cluster", () => {
   });
 
   test("of two keeps its leader and serves reads while that leader's disk is frozen", async (t) => {
-    const started = await startWithFreezableLeader(t, [ours, ours]);
+    const started = await startWithFreezableLeader(t, [ours, ours], stableLeaderFlags);
     if (typeof started === "string") return t.skip(started);
     const { cluster, disk } = started;
     const [leader, other] = cluster.members as [ClusterMember, ClusterMember];

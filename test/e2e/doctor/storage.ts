@@ -182,6 +182,7 @@ export const storageScenarios: readonly Scenario[] = [
     async run(it) {
       const [a, b, c] = await it.start(3, [], { hasSmallDisk: true });
       const { disk, name } = a;
+      it.endpoints = [it.urlOf(b)];
       if (disk === null) return it.skip("cannot mount a disk on this machine");
       disk.fill();
       await writeUntilOffline(a, b);
