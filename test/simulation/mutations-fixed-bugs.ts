@@ -142,7 +142,7 @@ export const fixedBugMutations: readonly Mutation[] = [
     edits: [
       edit(
         "server/divergence/history",
-        'mayFollow(own, peer) || mayFollow(peer, own) ? "unknown" : "different"',
+        'own.identity.some((id) => peer.identity.includes(id)) ? "same" : "different"',
         '"same"',
       ),
     ],

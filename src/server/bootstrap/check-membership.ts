@@ -49,7 +49,7 @@ export async function checkMembership(config: Config, network: PeerNetwork, stor
   if (config.forceNewCluster) {
     if (members.length === 1) return;
     // The former peers share the old identity, and their volumes could continue the old cluster.
-    history.setIdentity([randomBytes(16).toString("hex")], { timeMs: Date.now(), hasPast: false });
+    history.setIdentity([randomBytes(16).toString("hex")]);
     return history.save();
   }
   if (hasExpectedHistory(config, history)) return;

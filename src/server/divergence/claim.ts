@@ -1,14 +1,6 @@
 /** The statement about its history that a member sends with each Raft connection and probe, and its encoding. */
 import type { Segment } from "../../backup/index.js";
 
-/** How the identity of a history was formed. */
-export interface IdentityOrigin {
-  /** Wall-clock time on the member that formed it. */
-  readonly timeMs: number;
-  /** Whether the cluster had a past at that time, in which it may have had another identity. */
-  readonly hasPast: boolean;
-}
-
 export interface Claim {
   /** The sender's member ID and cluster ID, in hexadecimal. */
   readonly memberId: string;
@@ -19,8 +11,6 @@ export interface Claim {
   readonly directoryId: string;
   /** See `HistoryFile.identity`. */
   readonly identity: readonly string[];
-  /** See `HistoryFile.origin`. */
-  readonly origin?: IdentityOrigin | undefined;
   /** See `HistoryFile.restoredRevision`. */
   readonly restoredRevision?: number | undefined;
   /** A few runs of entries from the sender's committed Raft log. */
@@ -42,14 +32,13 @@ export function decodeClaim(text: string): Claim | null {
   try {
     // The cast is checked below. A missing array throws.
     const claim = JSON.parse(Buffer.from(text, "base64url").toString()) as Claim;
-    const { memberId, clusterId, runId, directoryId, leaderId, identity, origin, rejected, segments } = claim;
+    const { memberId, clusterId, runId, directoryId, leaderId, identity, rejected, segments } = claim;
     const texts = [memberId, clusterId, runId, directoryId, leaderId, ...identity, ...rejected];
     const numbers = segments.flatMap(({ term, firstIndex, lastIndex }) => [term, firstIndex, lastIndex]);
     const isValid =
       [identity, rejected].every(Array.isArray) &&
       [...texts, ...segments.flatMap(({ kind, digest }) => [kind, digest])].every((each) => typeof each === "string") &&
       [claim.startIndex, claim.lastIndex, claim.restoredRevision ?? 0, ...numbers].every(Number.isSafeInteger) &&
-      (origin === undefined || (Number.isSafeInteger(origin.timeMs) && typeof origin.hasPast === "boolean")) &&
       typeof claim.isQuarantined === "boolean";
     return isValid ? claim : null;
   } catch {

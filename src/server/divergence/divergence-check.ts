@@ -19,7 +19,7 @@ import type { MemberCore } from "../member/member-core.js";
 import type { ApplyClient } from "../requests/apply-client.js";
 import { decodeClaim, encodeClaim, type Claim } from "./claim.js";
 import type { HistoryFile } from "./history-file.js";
-import { chooseIdentity, claimedSegments, compareHistories, originOf, type IdentitySource } from "./history.js";
+import { chooseIdentity, claimedSegments, compareHistories, type IdentitySource } from "./history.js";
 import { mismatchesOf, PeerEvidence, standingAmong } from "./peer-evidence.js";
 import type { QuarantineMark } from "./quarantine-mark.js";
 import { compareSamples, parseSamples } from "./samples.js";
@@ -37,7 +37,7 @@ interface DivergenceCheckOptions {
   readonly core: MemberCore;
   readonly apply: Pick<ApplyClient, "progress" | "stateSamples" | "hashAt">;
   readonly network: Pick<PeerNetwork, "sendRequest">;
-  readonly history: Pick<HistoryFile, "identity" | "origin" | "segments" | "restoredRevision" | "setIdentity">;
+  readonly history: Pick<HistoryFile, "identity" | "segments" | "restoredRevision" | "setIdentity">;
   readonly mark: Pick<QuarantineMark, "path" | "read" | "write">;
   readonly logger: Logger;
 }
@@ -153,7 +153,6 @@ export class DivergenceCheck implements PeerGuard {
       runId: this.#runId,
       directoryId,
       identity: history.identity,
-      origin: history.origin,
       restoredRevision: history.restoredRevision,
       segments: history.segments,
       startIndex: this.#hasJoined ? 0 : startIndex,
@@ -192,9 +191,7 @@ export class DivergenceCheck implements PeerGuard {
       members.push({ ...claim, isVoter: this.#isVoter(id), sharesLog });
     }
     const chosen = chooseIdentity(members, this.#quorum);
-    if (chosen === null) return;
-    const source = members.find((member) => member.identity === chosen);
-    history.setIdentity(chosen, source === undefined ? originOf(history.segments, Date.now()) : source.origin);
+    if (chosen !== null) history.setIdentity(chosen);
   }
 
   #updateStanding(): void {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Segment } from "../../backup/index.js";
 import { decodeClaim, encodeClaim, type Claim } from "./claim.js";
-import { chooseIdentity, claimedSegments, compareHistories, originOf } from "./history.js";
+import { chooseIdentity, claimedSegments, compareHistories } from "./history.js";
 import { PeerEvidence, standingAmong } from "./peer-evidence.js";
 import { compareSamples, parseSamples } from "./samples.js";
 
@@ -46,23 +46,6 @@ test("logs decide whether two histories are the same, and identities decide wher
   assert.equal(compare(["b", "c"], requests(7, 900, "z")), "same");
   assert.equal(compare(["c", "d"], requests(7, 900, "z")), "different");
   assert.equal(compare([], requests(7, 900, "z")), "unknown");
-});
-
-test("identities prove no difference if the newer one was formed by a cluster with a past", () => {
-  const [bootstrap, request] = [{ ...requests(1, 1, "b"), kind: "config" } as const, requests(2, 20, "x")];
-  const founded = [bootstrap, request];
-  const restored = [{ ...bootstrap, kind: "mark" } as const, request];
-  const adopted = [{ ...request, kind: "mark" } as const];
-  const joinedBySnapshot = [request];
-  const joinedByReplay = [...founded, { ...requests(2, 30, "c"), kind: "config" } as const];
-  for (const lineage of [founded, restored, adopted, joinedBySnapshot, joinedByReplay]) {
-    const newer = claimOf({ identity: ["b"], origin: originOf(lineage, 2000) });
-    const expected = lineage === founded || lineage === restored ? "different" : "unknown";
-    for (const origin of [undefined, originOf(founded, 1000), originOf(adopted, 1000)]) {
-      const older = claimOf({ identity: ["a"], origin });
-      assert.deepEqual([compareHistories(older, newer), compareHistories(newer, older)], [expected, expected]);
-    }
-  }
 });
 
 test("an identity needs a quorum, and none is formed next to an existing one", () => {

@@ -12,10 +12,10 @@
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../../backup/index.js";
-import { syncDirectory, type EntryBatch, type Logger } from "../../platform/base/index.js";
-import type { ReplayedLog } from "../bootstrap/bootstrap.js";
-import type { IdentityOrigin } from "./claim.js";
+import { keepOwner, syncDirectory, type EntryBatch, type Logger } from "../../platform/base/index.js";
+import { decodeLogMetadata, type ReplayedLog } from "../bootstrap/bootstrap.js";
 
 interface HistoryFileOptions {
   readonly path: string;
@@ -29,7 +29,6 @@ interface Content {
   readonly segments: readonly Segment[];
   /** Absent in files of earlier releases. */
   readonly identity?: readonly string[];
-  readonly origin?: IdentityOrigin | undefined;
   readonly restoredRevision?: number | undefined;
 }
 
@@ -41,7 +40,6 @@ export class HistoryFile {
   readonly #logger: Logger;
   #lineage = new Lineage();
   #identity: readonly string[] = [];
-  #origin: IdentityOrigin | undefined;
   #isChanged = false;
   /** Whether the file that was loaded describes entries that the member has not applied. */
   #isOutdated = false;
@@ -59,13 +57,7 @@ export class HistoryFile {
     return this.#identity;
   }
 
-  /** How the identity was formed. Undefined if an earlier release formed it. */
-  get origin(): IdentityOrigin | undefined {
-    return this.#origin;
-  }
-
-  setIdentity(identity: readonly string[], origin: IdentityOrigin | undefined): void {
-    this.#origin = origin;
+  setIdentity(identity: readonly string[]): void {
     this.#identity = identity;
     void this.save();
   }
@@ -79,10 +71,10 @@ export class HistoryFile {
    * will be added when they are committed again.
    */
   load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
-    const { segments, identity = [], origin, restoredRevision } = this.#read();
+    const content = this.#read();
+    const { segments, identity = [], restoredRevision }: Partial<Content> = content?.wal === this.#wal ? content : {};
     this.restoredRevision = restoredRevision;
     this.#identity = identity;
-    this.#origin = origin;
     const extended = (lineage: Lineage): Lineage => {
       lineage.mark(mark.index, mark.term);
       for (const batch of batches)
@@ -98,16 +90,31 @@ export class HistoryFile {
     this.#isChanged = true;
   }
 
-  #read(): Partial<Content> {
+  /**
+   * Called when etcd's data is adopted. If the member ran etcd-ts before, its file is still there, and this passes the
+   * identity on to the new WAL. A cluster therefore keeps its identity during a switch to etcd and back. `lastIndex` is
+   * that of etcd's Raft log, which cannot continue a longer one.
+   */
+  async inheritIdentity(lastIndex: number): Promise<void> {
+    const earlier = this.#read();
+    if (earlier === null || new Lineage(earlier.segments).lastIndex > lastIndex) return;
+    const memberOf = (wal: string): unknown => decodeLogMetadata(Buffer.from(wal, "hex")).identity;
+    if (!isDeepStrictEqual(memberOf(earlier.wal), memberOf(this.#wal))) return;
+    this.#identity = earlier.identity ?? [];
+    await this.#write();
+    keepOwner(dirname(this.#path), this.#path);
+  }
+
+  #read(): Content | null {
     try {
       // The cast is safe: a valid checksum shows that `#write` wrote the file.
       const content = decodeCheckedJson(readFileSync(this.#path)) as Content | null;
       if (content === null) throw new Error("the file is corrupt");
-      return content.wal === this.#wal ? content : {};
+      return content;
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
       if (code !== "ENOENT") this.#logger.warn("ignoring the history file", { path: this.#path, error: message });
-      return {};
+      return null;
     }
   }
 
@@ -142,8 +149,8 @@ export class HistoryFile {
   }
 
   async #write(): Promise<void> {
-    const { segments, identity, origin, restoredRevision } = this;
-    const content: Content = { wal: this.#wal, segments, identity, origin, restoredRevision };
+    const { segments, identity, restoredRevision } = this;
+    const content: Content = { wal: this.#wal, segments, identity, restoredRevision };
     await writeFile(`${this.#path}.tmp`, encodeCheckedJson(content), { mode: 0o600, flush: true });
     await rename(`${this.#path}.tmp`, this.#path);
     await syncDirectory(dirname(this.#path));

@@ -5,9 +5,7 @@
  * 1. The lineages. Where two committed logs overlap, they either share a request or contradict each other.
  * 2. The identities, for logs that do not overlap. An identity is the set of data directory IDs of a quorum that
  *    replicated one log. Any two quorums intersect, so members that form an identity independently still share an ID,
- *    and need no agreement protocol. Later members copy an identity. It never changes. But etcd keeps no identity, so
- *    a cluster that returns from etcd forms a second one, while a member that was down still has the first. Identities
- *    therefore prove a difference only if the newer one was formed when its cluster began.
+ *    and need no agreement protocol. Later members copy an identity. It never changes.
  * 3. For a directory that has no identity yet: an entry that it has applied must be in the log of one member of any
  *    quorum.
  * 4. For two restored directories: the revisions at which they were restored, because their logs begin alike.
@@ -15,12 +13,12 @@
  * Thread: main.
  */
 import { Lineage, type Segment } from "../../backup/index.js";
-import type { Claim, IdentityOrigin } from "./claim.js";
+import type { Claim } from "./claim.js";
 
 /** Number of newest segments in a claim. It must fit in an HTTP header, also through proxies. */
 const claimedSegmentsMax = 6;
 
-export type History = Pick<Claim, "identity" | "origin" | "segments" | "restoredRevision">;
+export type History = Pick<Claim, "identity" | "segments" | "restoredRevision">;
 
 /** Leaves out the bootstrap entries, which each founder encodes itself, and entries whose content is unknown. */
 const isComparable = ({ kind, term }: Segment): boolean => kind !== "mark" && term > 1;
@@ -41,23 +39,7 @@ export function compareHistories(own: History, peer: History): "same" | "differe
     kind === "request" && segments.some((segment) => segment.digest === digest);
   if (peer.segments.some(isShared)) return "same";
   if (own.identity.length === 0 || peer.identity.length === 0) return "unknown";
-  if (own.identity.some((id) => peer.identity.includes(id))) return "same";
-  return mayFollow(own, peer) || mayFollow(peer, own) ? "unknown" : "different";
-}
-
-/** Returns whether the identity of `later` may have been formed by a cluster that had lost that of `earlier`. */
-function mayFollow(later: History, earlier: History): boolean {
-  return later.origin?.hasPast === true && later.origin.timeMs > (earlier.origin?.timeMs ?? 0);
-}
-
-/**
- * Returns the origin of an identity that a member with this lineage forms. A cluster has no past if the member knows its
- * Raft log since the bootstrap or restore, which have term 1, and no member has been added or removed.
- */
-export function originOf(segments: readonly Segment[], timeMs: number): IdentityOrigin {
-  const isSinceStart = segments[0]?.term === 1;
-  const isUnbroken = segments.every(({ kind, term }) => term === 1 || kind === "request" || kind === "empty");
-  return { timeMs, hasPast: !isSinceStart || !isUnbroken };
+  return own.identity.some((id) => peer.identity.includes(id)) ? "same" : "different";
 }
 
 /**
@@ -72,7 +54,7 @@ export function lacksEntriesOf(
 }
 
 /** A peer that is not known to be of another history. */
-export interface IdentitySource extends Pick<Claim, "identity" | "origin" | "directoryId"> {
+export interface IdentitySource extends Pick<Claim, "identity" | "directoryId"> {
   readonly isVoter: boolean;
   /** Whether the peer is known to replicate the same log as this member. */
   readonly sharesLog: boolean;

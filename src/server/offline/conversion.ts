@@ -1,6 +1,6 @@
 /** Converts a stopped member's data between the formats of etcd and etcd-ts, in place or into a new directory. */
 import { existsSync, rmSync } from "node:fs";
-import { silentLogger } from "../../platform/base/index.js";
+import { copyPrivately, silentLogger } from "../../platform/base/index.js";
 import type { Converted, CopyProgress, ProgressListener } from "./converted.js";
 import { holdDataDir, lockEtcdDatabase, noteWalDir, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
 import {
@@ -41,14 +41,21 @@ export async function convertInto(
   to: DataDirs,
   { from, format, onProgress, ...policy }: Conversion,
 ): Promise<Converted> {
+  const paths = memberPaths(from.dataDir, from.walDir);
+  const { historyFile } = memberPaths(to.dataDir, to.walDir);
+  const create = (stage: (staging: DataDirs) => Promise<Converted>): Promise<Converted> =>
+    createDataDir(to, (staging) => {
+      rmSync(historyFile, { force: true });
+      if (existsSync(paths.historyFile)) copyPrivately(paths.historyFile, historyFile);
+      return stage(staging);
+    });
   if (format === "etcd-ts") {
-    const paths = memberPaths(from.dataDir, from.walDir);
     requireEtcdDataDir(paths);
-    return createDataDir(to, (staging) => stageFromEtcd(paths, staging, { onProgress }, policy));
+    return create((staging) => stageFromEtcd(paths, { ...staging, historyFile }, { onProgress }, policy));
   }
   const held = lockStoppedMember(from);
   try {
-    return await createDataDir(to, (staging) => stageForEtcd(held, staging, onProgress, policy));
+    return await create((staging) => stageForEtcd(held, staging, onProgress, policy));
   } finally {
     held.release();
   }
@@ -96,7 +103,9 @@ export async function switchFromEtcd(
   try {
     removeOwnMarkers(paths);
     const keptAs = keepName("etcd");
-    const converted = await switchFiles(paths, keptAs, (staging) => stageFromEtcd(paths, staging, copying, policy));
+    const converted = await switchFiles(paths, keptAs, (staging) =>
+      stageFromEtcd(paths, { ...staging, historyFile: paths.historyFile }, copying, policy),
+    );
     noteWalDir(paths);
     return { ...converted, keptAs };
   } finally {

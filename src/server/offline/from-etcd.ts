@@ -4,6 +4,7 @@
  * copied to the new WAL, and the member applies them when it starts, as etcd would.
  */
 import { existsSync } from "node:fs";
+import { silentLogger } from "../../platform/base/index.js";
 import { BoltFile } from "../../storage/bolt/index.js";
 import {
   compareMajorMinor,
@@ -29,6 +30,7 @@ import type { HeldDataDir } from "../disk/data-dir.js";
 import { confChangesIn, membershipMismatch, restoredMembers } from "./etcd-membership.js";
 import type { DataDirs, MemberPaths } from "../disk/member-paths.js";
 import { createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-data-dir.js";
+import { HistoryFile } from "../divergence/history-file.js";
 import { writeNewCluster } from "../recovery/restore.js";
 import { estimatedBytes, requireSpaceToConvert } from "../disk/staging-space.js";
 import { checkV2Data, type V2DataPolicy } from "./v2-data.js";
@@ -54,11 +56,11 @@ interface Source {
 
 /**
  * Builds an etcd-ts member in `staging` from etcd's files. Throws RestoreError, EtcdLogError, SnapshotFileError or
- * BoltError.
+ * BoltError. `historyFile` is that of the final directory. It needs no staging, because it is ignored without its WAL.
  */
 export async function stageFromEtcd(
   from: MemberPaths,
-  staging: DataDirs,
+  staging: DataDirs & Pick<MemberPaths, "historyFile">,
   progress: CopyProgress,
   policy: V2DataPolicy,
 ): Promise<Converted> {
@@ -74,11 +76,12 @@ export async function stageFromEtcd(
     requireSpaceToConvert(staging, estimatedBytes(file, staging));
     const hardState = { ...head.hardState, commit: Math.max(head.hardState.commit, index) };
     const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
-    await makeMember(staging, (held) =>
-      restored === null
-        ? copyMember(source, held, hardState, progress)
-        : copyRestored(source, held, restored, progress),
-    );
+    if (restored === null) {
+      const walMetadata = await makeMember(staging, (held) => copyMember(source, held, hardState, progress));
+      await new HistoryFile({ path: staging.historyFile, walMetadata, logger: silentLogger }).inheritIdentity(
+        head.lastIndex,
+      );
+    } else await makeMember(staging, (held) => copyRestored(source, held, restored, progress));
     const { memberId, clusterId, lastIndex, torn } = head;
     const version = valueOf(file, Bucket.Cluster, clusterVersionKey);
     const clusterVersion = version === undefined ? null : Buffer.from(version).toString();
@@ -141,15 +144,16 @@ function copyRestored(
   );
 }
 
+/** Returns the new WAL's metadata. */
 async function copyMember(
   source: Source,
   held: HeldDataDir,
   hardState: HardState,
   progress: CopyProgress,
-): Promise<void> {
+): Promise<Uint8Array> {
   const mark = stateOf(source);
   await copyDatabase(source, held.paths.dbPath, mark, progress);
-  await createMemberWal(held, source.head, logSteps(source.walDir, mark, hardState));
+  return createMemberWal(held, source.head, logSteps(source.walDir, mark, hardState));
 }
 
 /**

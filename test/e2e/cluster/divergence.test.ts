@@ -156,7 +156,7 @@ test("a member that was down while its peers were converted to etcd and back rej
       async () => /identity="\w/.test(await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text()),
       "the member has a lineage ID",
     );
-  await identified(a);
+  await Promise.all([a, b, c].map(identified));
   await stop(a);
   await write(b, "key", 30);
   await stop(b, c);

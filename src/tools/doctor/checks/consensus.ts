@@ -118,7 +118,8 @@ export const quorum: Check = (state, notes) => {
       fix: diskFix,
     });
   if (up.length === 0) {
-    const fix = "Check that the members are running and have free disk space, and check --endpoints, --cacert, --cert and --key.";
+    const fix =
+      "Check that the members are running and have free disk space, and check --endpoints, --cacert, --cert and --key.";
     notes.report({
       id: "cluster-unreachable",
       severity: "critical",
