@@ -4,7 +4,13 @@ import { test } from "node:test";
 import { SeededPrng } from "../platform/base/index.js";
 import { canonicalize, isCanonical } from "./canonical.js";
 import type { MessageDescriptor } from "./descriptor.js";
-import { decodeTxnRequest, InternalRaftRequestDescriptor, TxnRequestDescriptor } from "./gen/index.js";
+import {
+  decodeTxnRequest,
+  encodeTxnRequest,
+  type TxnRequestInit,
+  InternalRaftRequestDescriptor,
+  TxnRequestDescriptor,
+} from "./gen/index.js";
 import { CompareDescriptor, DeleteRangeRequestDescriptor, RequestOpDescriptor } from "./gen/index.js";
 
 const examples: readonly (readonly [name: string, type: MessageDescriptor, given: string, canonical: string])[] = [
@@ -62,6 +68,15 @@ test("random transactions keep their meaning, and become canonical", () => {
     if (isCanonical(TxnRequestDescriptor, given, 0, given.length))
       assert.deepEqual(encoded.toSorted(), given.toSorted());
   }
+});
+
+test("encodes the deepest transaction that a member accepts", () => {
+  let txn: TxnRequestInit = { compare: [{ key: new Uint8Array(2000) }] };
+  for (let level = 0; level < 1000; level++) txn = { success: [{ request: { case: "requestTxn", value: txn } }] };
+  const canonical = encodeTxnRequest(txn);
+  const given = Buffer.concat([canonical, bytesOf("7801")]);
+  assert.equal(isCanonical(TxnRequestDescriptor, given, 0, given.length), false);
+  assert.deepEqual(canonicalize(TxnRequestDescriptor, given, 0, given.length), canonical);
 });
 
 test("no message of a Raft entry has a packed list, a proto2 field or two oneofs", () => {

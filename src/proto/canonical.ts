@@ -78,13 +78,25 @@ function canonicalSizeOf(field: FieldDescriptor, { start, end, low, high }: Fiel
 }
 
 /** Returns the canonical encoding of `bytes[start, end)`. Unlike the generated codecs, it keeps 64-bit values exact. */
-export function canonicalize(type: MessageDescriptor, bytes: Uint8Array, start: number, end: number): Uint8Array {
+export function canonicalize(
+  type: MessageDescriptor,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  depth = 0,
+): Uint8Array {
   const message = new ParsedMessage(type);
-  message.merge(bytes, start, end, 0);
+  message.merge(bytes, start, end, depth);
   const encoded = new Uint8Array(message.measure());
   message.write(encoded, 0);
   return encoded;
 }
+
+/**
+ * Size up to which an element of a list is encoded at once, because many parsed ones take too much memory. A larger one
+ * stays parsed, so that it is not copied once for each level of nesting.
+ */
+const smallBytesMax = 1024;
 
 type Scalar = bigint | Uint8Array;
 
@@ -117,6 +129,8 @@ class ParsedMessage {
       if (field === undefined) continue;
       if (field.oneof !== undefined) this.#select(field);
       if (field.message === undefined) this.#addScalar(field, scalarOf(field.type, cursor));
+      else if (field.repeated && cursor.end - cursor.start <= smallBytesMax)
+        this.#add(field, canonicalize(field.message, bytes, cursor.start, cursor.end, depth + 1));
       else this.#subMessage(field, field.message).merge(bytes, cursor.start, cursor.end, depth + 1);
     }
   }

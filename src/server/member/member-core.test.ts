@@ -11,6 +11,7 @@ import {
   emptyConfState,
   RequestField,
   type InternalRaftRequest,
+  encodePutRequest,
 } from "../../proto/index.js";
 import { message, ofKind, type MessageKind, type MessageOf } from "../../peer/messages.test-support.js";
 import { none, type Message } from "../../raft/index.js";
@@ -60,7 +61,7 @@ class Harness extends MemberHarness {
     return ofKind("voteRequest", this.sent).some(({ isPreVote }) => isPreVote);
   }
 
-  propose(callId: number, request = put): EtcdError | null {
+  propose(callId: number, request: Uint8Array = put): EtcdError | null {
     const error = this.core.requests.propose(putField, request, 0, request.length, callId, anonymousCaller);
     this.core.requests.flush();
     return error;
@@ -114,7 +115,7 @@ test("--feature-gates=PriorityRequest=true: accepts lease revokes while other re
 test("blocks calls when too much is waiting for a slow disk, and unblocks when the disk catches up", async () => {
   const harness = await startSingleMember();
   harness.isDiskFast = false;
-  const large = new Uint8Array(1 << 20);
+  const large = encodePutRequest({ key: new Uint8Array(1 << 20) });
   for (let callId = 1; callId <= 64; callId++) harness.propose(callId, large);
   assert.equal(harness.core.requests.blocked, true);
   harness.sync();
@@ -133,7 +134,7 @@ test("a follower accepts calls while it catches up", () => {
 
 test("a leader whose apply thread has stalled drops proposals and rejects its own clients' requests", async () => {
   const harness = await startSingleMember();
-  const large = new Uint8Array(1 << 20);
+  const large = encodePutRequest({ key: new Uint8Array(1 << 20) });
   let rejected = 0;
   for (let callId = 1; callId <= 300; callId++) {
     harness.propose(callId, large);
@@ -166,7 +167,7 @@ test("campaigns after one to two times --election-timeout without a leader, in t
 
 test("without a leader, holds proposals and reads up to a limit, rejects further ones, and times them out as etcd does", () => {
   const harness = new Harness(3);
-  const large = new Uint8Array(1 << 20);
+  const large = encodePutRequest({ key: new Uint8Array(1 << 20) });
   harness.propose(7);
   const read = new InternalCallWriter();
   read.appendCall(8, InternalOp.Head, 0, 0, 0, 0);
@@ -467,8 +468,11 @@ test("a leader holds forwarded proposals that it cannot store, until it has spac
     const stored = (): number[] =>
       harness.appends.flatMap(({ batches }) => batches.map(({ bytes }) => bytes.length)).filter((n) => n >= 1000);
     core.receiveAll([proposal(1 << 20), proposal(1000)]);
+    assert.deepEqual(stored(), [], "it first waits for its peers' reports, or for another leader");
+    harness.now += 3500;
+    core.tick();
     assert.deepEqual(stored(), [1000]);
-    harness.now += waitMs;
+    harness.now += waitMs - 3500;
     core.tick();
     await disk.leave(2 ** 30);
     core.tick();

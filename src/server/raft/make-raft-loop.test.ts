@@ -1,6 +1,7 @@
 /** Tests that a member configures Raft with etcd's settings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { encodePutRequest } from "../../proto/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { message, ofKind, type MessageKind, type MessageOf } from "../../peer/messages.test-support.js";
 import { lastIndexOf, type Append, type RaftNode } from "../../raft/index.js";
@@ -67,7 +68,7 @@ class Harness extends MemberHarness {
   }
 
   propose(bytes: number): void {
-    const request = new Uint8Array(bytes);
+    const request = encodePutRequest({ key: new Uint8Array(bytes) });
     assert.equal(this.core.requests.propose(putField, request, 0, request.length, 0, anonymousCaller), null);
   }
 

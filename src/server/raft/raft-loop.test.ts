@@ -119,7 +119,7 @@ function createHarness() {
       loop.applied();
     },
     propose: (...callIds: number[]) => {
-      for (const callId of callIds) builder.addRequest(4, Uint8Array.of(1, 2, 3), 0, 3, callId, anonymousCaller);
+      for (const callId of callIds) builder.addRequest(4, Uint8Array.of(0x0a, 1, 3), 0, 3, callId, anonymousCaller);
       const proposals = builder.takeBatch()!;
       waiters.registerGroup(proposals.firstSequence, proposals.callIds, proposedMs, 1e9);
       assert.equal(node.propose(proposals.batch), "ok");
