@@ -45,8 +45,9 @@ export class CatchUps {
   }
 
   get hasWork(): boolean {
+    if (this.#isPortionDue) return true;
     // Waiting watchers may be unable to start before a running pass ends. Its prefetch wakes the apply loop.
-    if (this.#passes.length === 0) return this.#pending.first !== none || this.#nextPortions.size > 0;
+    if (this.#passes.length === 0) return this.#pending.first !== none;
     return this.#passes.some(({ catchUp }) => !catchUp.waitsForDisk);
   }
   /** Number of events buffered and not yet sent. */
@@ -108,7 +109,7 @@ export class CatchUps {
    * round-robin, for those that lag more ("far").
    */
   work(): void {
-    if (this.#passes.length === 0 && this.#pending.first === none) this.#releaseNextPortions();
+    if (this.#isPortionDue) this.#releaseNextPortions();
     if (this.#pending.first !== none) this.#startPasses();
     const near = this.#passes.find((pass) => pass.near);
     if (near !== undefined) this.#step(near);
@@ -117,6 +118,11 @@ export class CatchUps {
     this.#step(far);
     const at = this.#passes.indexOf(far);
     if (at !== -1) this.#passes.push(...this.#passes.splice(at, 1));
+  }
+
+  /** Whether the watchers that were released last have caught up, or are in far passes, which can take long. */
+  get #isPortionDue(): boolean {
+    return this.#nextPortions.size > 0 && this.#pending.first === none && !this.#passes.some((pass) => pass.near);
   }
 
   #releasePortion(stream: WatchStream, size: number): void {
