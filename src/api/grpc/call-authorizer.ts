@@ -90,13 +90,18 @@ export class CallAuthorizer {
 
   /** Waits until this member has caught up with the cluster. Then checks the permissions of a transaction. */
   checkTxn(done: (error: EtcdError | null) => void): void {
-    if (this.#held.isHalfFull) return this.#call.fail(new ErrTooManyRequests());
+    if (this.#held.isFull) return this.#call.fail(new ErrTooManyRequests());
+    const { cluster, requests } = this.#core;
     const { caller } = this.#call.record;
     const txn = copyOf(...this.#call.request());
     const call = this.#held.hold(this.#call.record);
-    const resume = (error: EtcdError | null): void => this.#resume(call, () => done(error));
-    this.#core.cluster.barriers.linearizable((error) => {
-      if (error === null) this.#core.requests.permissions.check(caller, Permission.Txn, 0, 0, resume, txn);
+    requests.checkingBytes += txn.length;
+    const resume = (error: EtcdError | null): void => {
+      requests.checkingBytes -= txn.length;
+      this.#resume(call, () => done(error));
+    };
+    cluster.barriers.linearizable((error) => {
+      if (error === null) requests.permissions.check(caller, Permission.Txn, 0, 0, resume, txn);
       else resume(error);
     });
   }

@@ -51,6 +51,8 @@ const priorityGapMax = 2 * applyGapMax;
 const pendingBytesMax = memoryBudget().backlogBytesMax;
 /** Maximum size of the calls that wait for room in the apply thread's mailbox. */
 const heldCallBytesMax = bufferBytes(64 << 20);
+/** Size of the writes that wait for a check, above which further writes wait in the write queue. */
+const checkingBytesMax = bufferBytes(16 << 20);
 
 interface RequestsOptions {
   readonly config: Config;
@@ -83,6 +85,8 @@ export class Requests {
   readonly calls: ApplyCalls;
   readonly proposals: Proposals;
   readonly reads: ReadIndexQueue;
+  /** Size of the writes that have been admitted, but wait for a check before they are proposed. */
+  checkingBytes = 0;
   readonly #options: RequestsOptions;
   readonly #builder: ProposalBuilder;
   readonly #revokeGapMax: number;
@@ -183,7 +187,9 @@ export class Requests {
   get blocked(): boolean {
     const { raft, apply, waiters, garbage } = this.#options;
     // Followers can keep a leader's Raft log full indefinitely. Its own clients then get one write at a time.
-    const hasBacklog = waiters.bytes + this.#builder.byteLength > (raft.full ? 0 : pendingBytesMax);
+    const hasBacklog =
+      waiters.bytes + this.#builder.byteLength > (raft.full ? 0 : pendingBytesMax) ||
+      this.checkingBytes > checkingBytesMax;
     this.#wasBlocked = hasBacklog || apply.blocked || this.proposals.isFull || garbage?.isPaused === true;
     return this.#wasBlocked;
   }
