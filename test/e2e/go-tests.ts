@@ -66,7 +66,8 @@ const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> 
   const outputOf = (name: string): string =>
     parts.filter((part) => /^=== \w+ +(\S+)/.exec(part)?.[1] === name).join("");
   const innermost = failed.filter((name) => !failed.some((other) => other.startsWith(`${name}/`)));
-  const isRetryable = failed.length > 0 && innermost.map(outputOf).every(isGoTestRetryable);
+  // Any other exit code means that the test binary itself has crashed.
+  const isRetryable = code === 1 && failed.length > 0 && innermost.map(outputOf).every(isGoTestRetryable);
   const texts = failed.map((name) => messagesOfGoTest(outputOf(name)).slice(0, 4000)).join("");
   const report = `failed: ${failed.join(", ")}\n${texts}\n${output.slice(-2000)}`;
   const hasOnlyLeaked = /^PASS$/m.test(output) && output.includes("goroutines running after all test(s)");

@@ -29,6 +29,7 @@ import {
   sleepCount,
   socketCount,
   temporaryDir,
+  assertEventually,
   until,
   waitForStorageVersion,
 } from "../support/index.js";
@@ -209,7 +210,7 @@ test("an HTTP client needs one file descriptor, and the metrics port has a reser
   socket.send(JSON.stringify(watch));
   await once(socket, "message");
   await text(await send(member.port, "/v3/kv/put", { key }));
-  await until(() => eventCount === 111, "every watcher to receive the event");
+  await assertEventually(() => eventCount === 111, "every watcher to receive the event");
   const large = { key: base64("large"), value: base64("0123456789".repeat(100_000)) };
   await text(await send(member.port, "/v3/kv/put", large));
   assert.ok((await text(await send(member.port, "/v3/kv/range", { key: large.key }))).includes(large.value));

@@ -79,7 +79,7 @@ export {
 export { readStatus, waitForStorageVersion } from "./status.js";
 export { SmallDisk, FreezableDisk } from "./small-disk.js";
 export { hasStrace, TracedMember, type SystemCall } from "./strace.js";
-export { hangMs, patience, until } from "./until.js";
+export { assertEventually, hangMs, patience, until } from "./until.js";
 export {
   etcd34Version,
   etcd35Version,

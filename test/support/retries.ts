@@ -36,6 +36,6 @@ export const messagesOfGoTest = (output: string): string => output.replace(/^.*(
 export function isGoTestRetryable(output: string): boolean {
   const messages = messagesOfGoTest(output);
   if (wrongResult.test(messages)) return false;
-  if (portTaken.test(output)) return true;
-  return !crash.test(output) && (timeLimit.test(messages) || goTimeLimit.test(messages));
+  if (output.split("\n").some((line) => crash.test(line) && !portTaken.test(line))) return false;
+  return portTaken.test(output) || timeLimit.test(messages) || goTimeLimit.test(messages);
 }

@@ -1,4 +1,5 @@
 /** Polling for tests that wait on a condition for which there is no event. */
+import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 
 /** Multiplier for timeouts. For example, PATIENCE=10 allows ten times as long on a busy machine. */
@@ -21,3 +22,7 @@ export const until = async (
       throw new Error(`timed out after ${hangMs / 1000} s: ${typeof what === "string" ? what : what()}`);
   }
 };
+
+/** Like `until`, for a condition that stays false if a result is wrong. Its timeout is a failed check, and is final. */
+export const assertEventually: typeof until = (condition, what) =>
+  until(condition, what).catch(({ message }: Error) => assert.fail(message));

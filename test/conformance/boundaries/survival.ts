@@ -5,7 +5,15 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { encodeRangeRequest, FieldCursor } from "../../../src/proto/index.js";
 import { asMember, etcdutl, ours, succeed } from "../../e2e/data-dir/harness.js";
-import { callOn, GrpcClient, Member, optionsWithFixedIds, readMetric, until } from "../../support/index.js";
+import {
+  callOn,
+  GrpcClient,
+  Member,
+  optionsWithFixedIds,
+  readMetric,
+  assertEventually,
+  until,
+} from "../../support/index.js";
 import type { Cluster, ClusterMember, Json } from "../../support/index.js";
 import { listOf } from "./session.js";
 
@@ -144,7 +152,7 @@ async function waitForEqualStores({ members }: Cluster, after: string): Promise<
     hashes = await Promise.all(members.map(async (each) => (await storeHashOf(each)) ?? 0));
     return new Set(hashes).size === 1;
   };
-  await until(areEqual, () => `equal hashes after ${after}: ${JSON.stringify(hashes)}`);
+  await assertEventually(areEqual, () => `equal hashes after ${after}: ${JSON.stringify(hashes)}`);
 }
 
 const storeHashOf = async (member: ClusterMember): Promise<Json | undefined> =>

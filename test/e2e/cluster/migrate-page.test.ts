@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { test } from "node:test";
-import { etcdBinaries, ourCommand, temporaryDir, until } from "../../support/index.js";
+import { etcdBinaries, ourCommand, temporaryDir, assertEventually } from "../../support/index.js";
 import { etcdutl } from "../data-dir/harness.js";
 import { addLearner, memberVariables, promoteLearner, removeMember, startLearner } from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
@@ -53,7 +53,10 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
       // A new member may not have learned yet that it was promoted.
       return hashesIn(await operator.runCommands(host, memberVariables(host), compare).catch(() => ""));
     };
-    await until(async () => (await hashes()).length === 3 && new Set(await hashes()).size === 1, "equal hashes");
+    await assertEventually(
+      async () => (await hashes()).length === 3 && new Set(await hashes()).size === 1,
+      "equal hashes",
+    );
   };
   const servers = [ourCommand().join(" "), binaries.etcd];
   for (const server of servers) {

@@ -29,6 +29,7 @@ import {
   readMetric,
   stableLeaderFlags,
   test,
+  assertEventually,
   until,
   type ClusterMember,
 } from "../../support/index.js";
@@ -261,7 +262,7 @@ etcdTest("clientv3 fails no put during a drain, with one endpoint or three", asy
     const revision = Number(
       ((await b.call("KV/Range", { key: base64("key") }))["header"] as { revision: string }).revision,
     );
-    await until(() => client.events.length === revision - 1, "the watch has received every event");
+    await assertEventually(() => client.events.length === revision - 1, "the watch has received every event");
     await client.close();
   }
   for (const line of ["user add root:r", "auth enable"]) await etcdctl([b], ...line.split(" "));
