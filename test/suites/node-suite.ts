@@ -5,7 +5,7 @@
  * With `retry`, a file is run once more, alone and after all other files, if all its failures are retryable and none of
  * its members has failed (see ../support/retries.ts). Every failure of the first attempt is listed.
  */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join, relative } from "node:path";
 import { run } from "node:test";
@@ -109,13 +109,22 @@ async function runFile(file: string, onResult: (result: TestResult) => void): Pr
 }
 
 /**
+ * A file that mocks timers needs its own process. node:test identifies a mocked timer by its position in a queue, so
+ * clearing one that an earlier file left behind would cancel an unrelated timer of the current test.
+ */
+const mocksTimers = (file: string): boolean => readFileSync(file, "utf8").includes("mock.timers");
+
+/**
  * Writes one wrapper file per directory, which runs that directory's test files in one process. Each test file gets
  * its own `describe`, so that its hooks do not apply to the others. Returns the test files by wrapper.
  */
 function joinByDirectory(files: readonly string[], wrapperDirectory: string): Map<string, readonly string[]> {
   const directories = new Map<string, string[]>();
-  for (const file of files) directories.set(dirname(file), [...(directories.get(dirname(file)) ?? []), file]);
   const joined = new Map<string, readonly string[]>();
+  for (const file of files) {
+    if (mocksTimers(file)) joined.set(file, [file]);
+    else directories.set(dirname(file), [...(directories.get(dirname(file)) ?? []), file]);
+  }
   for (const [directory, members] of directories) {
     const path = join(
       wrapperDirectory,

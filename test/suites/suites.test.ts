@@ -381,6 +381,16 @@ describe("running", () => {
     assert.ok((await runFiles([good, 'test("c", () => process.exit(3));'], { isByDirectory })).counts.failed > 0);
   });
 
+  test("files that mock timers do not share a process", async () => {
+    const text = `test("a", (t) => {
+      t.mock.timers.enable({ apis: ["setTimeout"] });
+      if (globalThis.hasMocked) throw new Error("shared");
+      globalThis.hasMocked = true;
+    });`;
+    const { counts } = await runFiles([text, text], { isByDirectory: true });
+    assert.deepEqual(counts, { passed: 2, failed: 0, skipped: 0 });
+  });
+
   test("a hung file and its child processes are killed, and the other files still run", async () => {
     const pidFile = join(directory, "pid");
     const text = `import { spawn } from "node:child_process"; import { writeFileSync } from "node:fs";
