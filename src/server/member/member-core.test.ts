@@ -475,7 +475,8 @@ test("a leader holds forwarded proposals that it cannot store, until it has spac
     harness.now += waitMs - 3500;
     core.tick();
     await disk.leave(2 ** 30);
-    core.tick();
+    // The jump of the clock counts as a pause, after which a leader waits for three ticks.
+    for (let i = 0; i < 3; i++) core.tick();
     assert.deepEqual(stored(), waitMs === 7000 ? [1000, 1 << 20] : [1000]);
   }
 });
