@@ -65,9 +65,10 @@ export async function previousServer(commit = previousRelease): Promise<string |
     await mkdir(directory);
     await run("git", ["archive", "--output", join(directory, "source.tar"), commit], { cwd: packageRoot });
     await run("tar", ["-xf", "source.tar"], { cwd: directory });
-    const env = { ...npmEnvironment(), ...unoptimized };
+    const target = join(directory, "native", "target");
+    const env = { ...npmEnvironment(), ...unoptimized, CARGO_TARGET_DIR: target };
     await run(process.execPath, ["scripts/setup.mjs"], { cwd: directory, env, maxBuffer: 64 << 20 });
-    await rm(join(directory, "native", "target"), { recursive: true, force: true });
+    await rm(target, { recursive: true, force: true });
   });
   return join(tree, "dist", "bin", "etcd");
 }
