@@ -1,6 +1,6 @@
 /**
  * Tests that the entries which etcd-ts proposes mean the same to every supported etcd release. Only the oldest release of
- * 3.6 is used, unless LONG=1 is set.
+ * 3.6 is used, unless LONG=1 is set, which also adds the switch of a whole cluster.
  */
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
@@ -128,9 +128,11 @@ async function switchAndSwitchBack(round: Round, t: TestContext): Promise<void> 
   t.diagnostic(`clientv3 wrote and read back ${load.roundTrips} values`);
 }
 
+const isLong = process.env["LONG"] === "1";
 const scenarios: Record<string, Scenario> = {};
-for (const version of process.env["LONG"] === "1" ? supportedEtcdVersions : [oldestEtcd36Version])
+for (const version of isLong ? supportedEtcdVersions : [oldestEtcd36Version])
   scenarios[`etcd ${version} applies the boundary values that etcd-ts proposes alike`] = (round) =>
     sendNextTo(version, round);
-scenarios["a cluster goes from etcd 3.6 to etcd-ts and back, under a load and boundary values"] = switchAndSwitchBack;
+if (isLong)
+  scenarios["a cluster goes from etcd 3.6 to etcd-ts and back, under a load and boundary values"] = switchAndSwitchBack;
 await testInRounds(scenarios, clientv3 === null && "Go is missing");

@@ -141,7 +141,8 @@ const cache = await etcdBinaries();
 const servers = { "etcd-ts": ourCommand(), etcd: cache.kind === "ready" ? [cache.binaries.etcd] : [] };
 
 for (const [name, command] of Object.entries(servers)) {
-  const skip = command.length === 0 && "etcd is not available";
+  const needsLong = name === "etcd" && process.env["LONG"] !== "1";
+  const skip = needsLong ? "needs LONG=1" : command.length === 0 && "etcd is not available";
 
   test(`${name}: loads a mutual-TLS cluster, and verifies its certificates`, { skip }, async (t) => {
     const dir = await temporaryDir();

@@ -25,7 +25,7 @@ async function bench(...args: string[]): Promise<{ results: Result[]; stdout: st
   return { results, stdout, stderr };
 }
 
-test("measures latency by phase on both servers, and reuses a store for a restart", { skip }, async (t) => {
+test("measures latency by phase on both servers, and reuses a store for a restart", longOnly, async (t) => {
   const dir = temporaryDirOf(t);
   const [store, slowFile] = [[`--stores=${dir}`, "--size=0.03"], join(dir, "slow")] as const;
   const { results, stdout, stderr } = await bench(

@@ -1,6 +1,6 @@
 /**
  * Runs `npm install` in an empty directory and checks that it yields a working `etcd` command. Covers the tarball from
- * `npm pack`, both on the platform of its prebuilt addon and on another one, and, with LONG=1, a git URL.
+ * `npm pack` on the platform of its prebuilt addon. LONG=1 adds another platform and a git URL.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -104,7 +104,8 @@ test("the `npm pack` tarball installs without Rust, and its etcd and console wor
   assert.equal((await fetch(`${running.origin}/main.js`)).status, 200);
 });
 
-test("on another platform the addon is built from source, and missing build tools are named", within, async () => {
+test("on another platform the addon is built from source, and missing build tools are named", within, async (t) => {
+  if (process.env["LONG"] !== "1") return t.skip("needs LONG=1");
   const foreign = await foreignTarball();
   // Simulate a machine with only Node.js: cargo is neither on the PATH nor in rustup's location.
   const bin = join(dir.path, "bin");

@@ -4,6 +4,7 @@
  * `release` for the archive of a release, whose compiled programs the other artifacts reuse.
  * Without Go nothing is built, and the tests that need it are skipped, or fail if CI=true.
  */
+import { longSkip } from "../e2e/release/harness.js";
 import {
   alertsProgram,
   apiserverTests,
@@ -17,7 +18,6 @@ import {
   oldestEtcd36Version,
   previousServer,
   releaseArtifact,
-  sandboxSkip,
 } from "../support/index.js";
 
 async function prepareEtcd(): Promise<void> {
@@ -40,7 +40,7 @@ async function preparePrograms(): Promise<void> {
 }
 
 async function prepareRelease(): Promise<void> {
-  process.stdout.write(`${sandboxSkip() || (await releaseArtifact("archive"))}\n`);
+  process.stdout.write(`${longSkip() || (await releaseArtifact("archive"))}\n`);
 }
 
 const steps: Readonly<Record<string, () => Promise<void>>> = {

@@ -1,6 +1,6 @@
 /**
- * Runs the programs of a release through power losses under load (see power-losses.ts), and shows that the same run
- * detects a missing fsync. SEED=<n> selects the order of the faults, and LONG=1 repeats each of them six times.
+ * Runs a cluster through power losses under load (see power-losses.ts), and shows that the same run detects a missing
+ * fsync. SEED=<n> selects the order of the faults. LONG=1 repeats each of them six times, on the programs of a release.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,13 +9,13 @@ import { moments, runPowerLosses, type Moment } from "./power-losses.js";
 import { nothingSurvives, volatileDiskSkip } from "./volatile-disk.js";
 
 const skip = await volatileDiskSkip();
+const isLong = process.env["LONG"] === "1";
 const seed = chooseSeed();
 
-test("three members of a release serve clientv3 through power losses on slow disks", { skip }, async (t) => {
+test("three members serve clientv3 through power losses on slow disks", { skip }, async (t) => {
   t.diagnostic(`SEED=${seed}`);
-  const dir = temporaryDirOf(t);
-  const command = await releaseCommand(dir);
-  const rounds = Array.from({ length: process.env["LONG"] === "1" ? 6 : 1 }, () => moments).flat();
+  const command = isLong ? await releaseCommand(temporaryDirOf(t)) : ourCommand();
+  const rounds = Array.from({ length: isLong ? 6 : 1 }, () => moments).flat();
   const stats = await runPowerLosses({
     seed,
     commands: [command, command, command],

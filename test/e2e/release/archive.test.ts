@@ -15,12 +15,11 @@ import {
   releaseArtifact,
   restrictingWrapper,
   Sandbox,
-  sandboxSkip,
   temporaryDir,
   until,
   type TemporaryDir,
 } from "../../support/index.js";
-import { commandsOf } from "./harness.js";
+import { commandsOf, longSkip } from "./harness.js";
 
 const sysroot = process.arch === "x64" ? "sysroot_linux-64" : "sysroot_linux-aarch64";
 
@@ -50,7 +49,7 @@ async function serve(command: string): Promise<string> {
   return server.stdout.trim();
 }
 
-describe("the archive's programs", { skip: sandboxSkip() }, () => {
+describe("the archive's programs", { skip: longSkip() }, () => {
   before(async () => {
     const archive = await releaseArtifact("archive");
     [dir, sandbox] = [await temporaryDir(), await Sandbox.open()];

@@ -8,7 +8,6 @@ import {
   containerUid,
   releaseArtifact,
   Sandbox,
-  sandboxSkip,
   temporaryDir,
   unpackImage,
   until,
@@ -16,6 +15,7 @@ import {
   type Image,
   type TemporaryDir,
 } from "../../support/index.js";
+import { longSkip } from "./harness.js";
 
 let dir: TemporaryDir;
 let sandbox: Sandbox;
@@ -48,7 +48,7 @@ async function startMember(name: string, options: ContainerOptions = {}): Promis
   return container;
 }
 
-describe("the image", { skip: sandboxSkip() }, () => {
+describe("the image", { skip: longSkip() }, () => {
   before(async () => {
     [dir, sandbox, file] = [await temporaryDir(), await Sandbox.open(), await releaseArtifact("image")];
     image = await unpackImage(file, join(dir.path, "image"));
