@@ -33,7 +33,7 @@ interface BenchResult {
 }
 
 function startBench(args: readonly string[], variables = {}): { pid: number; result: Promise<BenchResult> } {
-  const line = [benchProgram, "--only=put-200", "--warmup=0.1", "--seconds=0.25", "--keys=1000", ...args];
+  const line = [benchProgram, "--only=put-200", "--warmup=0.1", "--seconds=0.75", "--keys=1000", ...args];
   const child = spawn(process.execPath, line, {
     env: { ...process.env, ...variables },
     stdio: ["ignore", "pipe", "pipe"],

@@ -43,7 +43,7 @@ const readFirstRevision = (): Promise<unknown> => member.call("KV/Range", { key:
 
 describe("an empty cluster", () => {
   test("is compacted after the run", async () => {
-    const { exited, output } = load("--seconds=0.1");
+    const { exited, output } = load("--seconds=2");
     assert.deepEqual(await exited, [0, null], output());
     await assert.rejects(readFirstRevision(), /compacted/);
   });
@@ -73,7 +73,7 @@ describe("a running cluster", () => {
 
   test("keeps another client's key under the benchmark's prefix", async () => {
     await put(`${prefix}mine`);
-    const { exited, output } = load("--yes", "--seconds=0.1");
+    const { exited, output } = load("--yes", "--seconds=2");
     assert.deepEqual(await exited, [0, null], output());
     assert.match(output(), /holds 2 keys/);
     assert.equal(await written(), 1);
@@ -86,7 +86,7 @@ describe("a running cluster", () => {
   });
 
   test("is benchmarked, gets a diagnosis, and keeps only its original data", async () => {
-    const { exited, output } = load("--yes", "--seconds=0.5");
+    const { exited, output } = load("--yes", "--seconds=2");
     assert.deepEqual(await exited, [0, null], output());
     assert.match(output(), /WAL fsync, p99.*failed requests\W+0\W+0\W+met.*Put throughput is limited by/s);
     assert.equal(await written(), 0);

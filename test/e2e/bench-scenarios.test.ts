@@ -17,7 +17,7 @@ const main = join(packageRoot, "dist", "bench", "load", "main.js");
 const skip = (await etcdBinaries()).kind === "skipped" && "Go is missing";
 
 async function bench(...args: string[]): Promise<{ scenarios: ScenarioJson[]; stdout: string; stderr: string }> {
-  const short = ["--members=3", "--turns=1", "--seconds=0.3", "--warmup=0.05"];
+  const short = ["--members=3", "--turns=1", "--seconds=1", "--warmup=0.05"];
   const { code, stdout, stderr } = await runProgram(process.execPath, [main, ...short, ...args], { env: process.env });
   assert.equal(code, 0, stderr);
   const { scenarios } = JSON.parse(stdout.trim().split("\n").at(-1)!) as { scenarios: ScenarioJson[] };
@@ -45,7 +45,7 @@ test("starts both clusters before it measures one, so that their idle periods ov
 });
 
 test("the empty pipeline serves puts with and without an apply thread", { skip }, async () => {
-  const args = [main, "--page", "--quick", "--only=empty-pipeline", "--turns=1", "--seconds=0.1", "--warmup=0.05"];
+  const args = [main, "--page", "--quick", "--only=empty-pipeline", "--turns=1", "--seconds=1", "--warmup=0.05"];
   const { code, stderr } = await runProgram(process.execPath, args, { env: process.env });
   assert.equal(code, 0, stderr);
   const page = readFileSync(join(packageRoot, "bench", "results", "benchmarks.md"), "utf8");

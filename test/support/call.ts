@@ -1,5 +1,4 @@
 /** Helpers for gRPC calls that must succeed, for tests whose subject is something else. */
-import assert from "node:assert/strict";
 import { GrpcClient } from "./grpc.js";
 import { base64, decodeMessage, encodeMessage, rpcTypes, type JsonObject } from "./proto.js";
 import { until } from "./until.js";
@@ -14,7 +13,8 @@ export const callOn = async (
   const [service = "", method = ""] = path.split("/");
   const types = rpcTypes(`etcdserverpb.${service}`, method);
   const reply = await client.unary(`/etcdserverpb.${path}`, encodeMessage(types.request, request), headers);
-  assert.equal(reply.status, 0, `${path}: ${reply.message}`);
+  // This is not an assertion, so that the message decides whether the test may be retried (see retries.ts).
+  if (reply.status !== 0) throw new Error(`${path}: ${reply.message} (status ${reply.status})`);
   return decodeMessage(types.response, reply.messages[0]!).plain;
 };
 
