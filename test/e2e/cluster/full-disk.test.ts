@@ -20,6 +20,7 @@ import {
   until,
   type ClusterMember,
 } from "../../support/index.js";
+import { offlineMessage } from "./offline.js";
 
 const noSpaceText = "etcdserver: mvcc: database space exceeded";
 const key = base64("key");
@@ -135,7 +136,7 @@ async function startOnEqualVolumes(t: TestContext, count: number): Promise<Clust
 }
 
 /** Overwrites one key `count` times with 200 kB. Returns the first error, or null. */
-async function overwrite({ clientPort }: ClusterMember, count: number): Promise<string | null> {
+async function overwrite({ clientPort, member }: ClusterMember, count: number): Promise<string | null> {
   const client = new GrpcClient(clientPort);
   const request = encodePutRequest({ key: Buffer.from("large/0"), value: Buffer.alloc(200_000, "v") });
   try {
@@ -144,6 +145,11 @@ async function overwrite({ clientPort }: ClusterMember, count: number): Promise<
       if (status !== 0) return message;
     }
     return null;
+  } catch (error) {
+    // The member that fills up first goes offline until it has caught up. No other loss of the connection is expected.
+    await until(() => member!.hasExited || member!.log.some((line) => line.includes(offlineMessage)), "it is offline");
+    assert.ok(!member!.hasExited, "the member has exited");
+    return (error as Error).message;
   } finally {
     client.close();
   }
@@ -162,7 +168,8 @@ for (const [count, tierTest] of [
       const first = members[0]!;
       // A burst is rejected early, because entries in flight count twice.
       const isFull = async (): Promise<boolean> =>
-        (await overwrite(first, Infinity)) === noSpaceText && Number((await first.status())["dbSize"]) > 75e6;
+        (await overwrite(first, Infinity)) === noSpaceText &&
+        Number((await first.callWithRetry("Maintenance/Status"))["dbSize"]) > 75e6;
       await until(isFull, "the volumes are full");
       await Promise.all(members.map(({ member }) => member!.kill()));
       await Promise.all(members.map((member) => member.relaunch().ready()));
