@@ -86,7 +86,7 @@ async function openLoop(
     store: harness.store,
     backend: harness.backend,
     leaseEvents: harness.leaseEvents,
-    publishRevision: () => {},
+    publishState: () => {},
     authorizer: harness.authorizer,
     replies: harness.replies,
     fromMain: inbox,

@@ -24,6 +24,7 @@ import {
   progressMessageBytes,
   writeProgress,
   type CallsHeader,
+  type Outbox,
 } from "./messages/messages.js";
 import type { Calls } from "./calls.js";
 import type { SnapshotInstaller } from "./maintenance/snapshot-installer.js";
@@ -58,10 +59,6 @@ const isReady = (message: QueuedMessage | undefined): boolean => message !== und
 export interface Inbox {
   receive(into: Uint8Array): number;
 }
-/** The sending end of a mailbox. */
-export interface Outbox {
-  send(bytes: Uint8Array, length: number): boolean;
-}
 
 interface ApplyLoopOptions {
   readonly applier: Applier;
@@ -70,8 +67,8 @@ interface ApplyLoopOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly leaseEvents: LeaseEvents;
-  /** Makes the current revision visible to the main thread. */
-  readonly publishRevision: () => void;
+  /** Makes the current revision, permissions and lease keys visible to the main thread. */
+  readonly publishState: () => void;
   readonly authorizer: Pick<Authorizer, "addCaller">;
   readonly installer: Pick<SnapshotInstaller, "install">;
   readonly replies: ReplyBatchWriter;
@@ -310,8 +307,8 @@ export class ApplyLoop {
    * events up to that index.
    */
   #publishApplied(): void {
-    const { applier, calls, leaseEvents, toMain, publishRevision } = this.#options;
-    publishRevision();
+    const { applier, calls, leaseEvents, toMain, publishState } = this.#options;
+    publishState();
     leaseEvents.send(toMain);
     leaseEvents.setAppliedBefore(applier.appliedIndex);
     calls.applied(applier.appliedIndex);

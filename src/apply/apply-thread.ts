@@ -31,12 +31,14 @@ import { containedFileFactor, quotaBytesOf } from "./write/quota.js";
 import { AlarmStore } from "./write/alarm-store.js";
 import { TenantStore } from "./write/tenant-store.js";
 import { Applier, type ApplierOptions } from "./write/applier.js";
-import { ApplyLoop, type Inbox, type Outbox } from "./apply-loop.js";
+import { ApplyLoop, type Inbox } from "./apply-loop.js";
 import { DiskCheckpointFile } from "./maintenance/checkpoint-file.js";
 import { Checkpointer, checkpointLimits, type CheckpointLimits } from "./maintenance/checkpointer.js";
 import { Compactor, type CompactorOptions } from "./maintenance/compactor.js";
 import { type ApplyInit, defaultQuotaBytes, type FromApply, type ToApply } from "./messages/control.js";
 import { defragmentAtStart, Defragmenter } from "./maintenance/defragmenter.js";
+import type { Outbox } from "./messages/messages.js";
+import { AccessEvents } from "./leases/access-events.js";
 import { LeaseEvents } from "./leases/lease-events.js";
 import { Authorizer } from "./requests/authorizer.js";
 import { ApplyMetrics, type KvCounts } from "./requests/metrics.js";
@@ -125,6 +127,7 @@ export class ApplyThread {
   readonly #defragmenter: Defragmenter;
   readonly #calls: Calls;
   readonly #auth: AuthStore;
+  readonly #accessEvents: AccessEvents;
   readonly #sampler: StateSampler;
   readonly #growth: GrowthMonitor | undefined;
   #failed = false;
@@ -165,11 +168,14 @@ export class ApplyThread {
 
   private constructor(init: ApplyInit, given: ApplyDependencies, opened: OpenedState) {
     const leaseEvents = new LeaseEvents();
-    const publishRevision = (): void => {
+    const later = given.after?.bind(null, 1) ?? given.schedule;
+    this.#accessEvents = new AccessEvents({ ...opened, toMain: given.toMain, prng: prngOf(given), later });
+    const publishState = (): void => {
+      this.#accessEvents.send();
       if (init.revisionCell !== undefined) Atomics.store(init.revisionCell, 0, BigInt(opened.store.currentRevision));
     };
     const dependencies = withPublishingFirst(given, () => {
-      publishRevision();
+      publishState();
       leaseEvents.send(given.toMain);
     });
     const { warningApplyDurationMs, clusterId, methods } = init;
@@ -243,7 +249,7 @@ export class ApplyThread {
       store,
       backend,
       leaseEvents,
-      publishRevision,
+      publishState,
       authorizer,
       installer,
       replies,
@@ -346,6 +352,7 @@ export class ApplyThread {
       this.#loop.end();
       this.#compactor.stop();
       this.#sampler.stop();
+      this.#accessEvents.stop();
       await this.#checkpointer?.end();
       await this.#backend.close();
       this.#dependencies.post({ type: "stopped", flushedIndex: this.#backend.flushedIndex });

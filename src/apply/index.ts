@@ -3,7 +3,7 @@
  * calls that need no Raft entry. `write/applier.ts` handles entries, `calls.ts` handles calls, and `apply-loop.ts`
  * shares the thread between them. One iteration of that loop is called a turn.
  *
- * Thread: the apply thread (`apply.worker.ts`). The main thread uses only the message formats exported below.
+ * Thread: the apply thread (`apply.worker.ts`). The main thread uses only the message formats and `LeaseAccess`.
  *
  * Invariants:
  * - The same entries produce the same bytes in the backend on every member: no clock, randomness or timer is involved.
@@ -36,6 +36,8 @@ export {
   type CallsHeader,
 } from "./messages/messages.js";
 export { InternalCallWriter, InternalOp, Permission } from "./leases/internal-calls.js";
+export { readAccessEvents } from "./leases/access-events.js";
+export { LeaseAccess, type RenewalCheck } from "./leases/lease-access.js";
 export { appliedBefore, readLeaseEvents } from "./leases/lease-events.js";
 export { defaultQuotaBytes } from "./messages/control.js";
 export type {

@@ -39,7 +39,7 @@ export { Ticker } from "./member/ticker.js";
 export { ApplyChannel } from "./requests/apply-channel.js";
 export type { MemberLimits } from "./member/member-dependencies.js";
 export { addServerMetrics } from "./member/metrics.js";
-export { InternalOp, Permission } from "../apply/index.js";
+export { InternalOp, Permission, type RenewalCheck } from "../apply/index.js";
 export { anonymousCaller, type Callers, invalidTokenCaller } from "./requests/callers.js";
 export type { MemberSnapshots, OpenSnapshot } from "./raft/snapshot-sender.js";
 export { raftStatusOf } from "./raft/raft-status.js";

@@ -124,7 +124,7 @@ const leases: readonly Mutation[] = [
       edit(
         "state/lease/lease-table",
         "this.#keys.attach(bytes, start, end, slot);",
-        "if (slot !== -1) this.#keys.attach(bytes, start, end, slot);",
+        "slot === -1 ? slot : this.#keys.attach(bytes, start, end, slot);",
       ),
     ],
   },

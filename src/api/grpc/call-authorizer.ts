@@ -1,12 +1,25 @@
 /**
  * Authenticates calls and checks the permissions that the main thread enforces. Permissions on keys are checked by the
- * apply thread. A call is held while its token is unknown to this member or a permission check is in flight.
+ * apply thread, except for lease renewals. A call is held while its token is unknown to this member or a permission
+ * check is in progress.
  *
  * Thread: main.
  */
-import { copyOf } from "../../platform/base/index.js";
-import { ErrInvalidAuthToken, ErrTooManyRequests, ErrUserEmpty, type EtcdError } from "../../proto/errors/index.js";
-import { anonymousCaller, invalidTokenCaller, type MemberCore, Permission } from "../../server/index.js";
+import { copyOf, Fifo } from "../../platform/base/index.js";
+import {
+  ErrInvalidAuthToken,
+  ErrTooManyRequests,
+  ErrUserEmpty,
+  type EtcdError,
+  type EtcdErrorClass,
+} from "../../proto/errors/index.js";
+import {
+  anonymousCaller,
+  invalidTokenCaller,
+  type MemberCore,
+  Permission,
+  type RenewalCheck,
+} from "../../server/index.js";
 import type { CallContext } from "./call-context.js";
 import type { HeldCall, HeldCalls } from "./held-calls.js";
 import type { Identities } from "./identities.js";
@@ -20,12 +33,21 @@ interface CallAuthorizerOptions {
   readonly resume: (call: HeldCall, next: () => void) => void;
 }
 
+/** A renewal whose lease has too many keys to check in one step. */
+interface LongRenewal {
+  readonly call: HeldCall;
+  readonly check: RenewalCheck;
+  readonly finish: (rejection: EtcdErrorClass | null) => void;
+}
+
 export class CallAuthorizer {
   readonly #core: MemberCore;
   readonly #call: CallContext;
   readonly #identities: Identities;
   readonly #held: HeldCalls;
   readonly #resume: CallAuthorizerOptions["resume"];
+  /** They advance in rotation, by one step per event loop iteration in total. */
+  readonly #longRenewals = new Fifo<LongRenewal>();
   readonly #failCall = (error: EtcdError): void => this.#call.fail(error);
 
   constructor({ core, call, identities, held, resume }: CallAuthorizerOptions) {
@@ -87,6 +109,33 @@ export class CallAuthorizer {
       this.#resume(call, error === null ? run : () => deny(error)),
     );
   }
+
+  /** Like `ifPermitted`, for a lease renewal while authentication is enabled. */
+  ifMayRenew(low: number, high: number, run: () => void, deny: (error: EtcdError) => void): void {
+    const { record } = this.#call;
+    if (record.caller === invalidTokenCaller) return deny(new ErrInvalidAuthToken());
+    const access = this.#core.leases.currentAccess();
+    if (access === null) return this.ifPermitted(Permission.RenewLease, low, high, run, deny);
+    const caller = record.caller === anonymousCaller ? null : this.#core.requests.callers.identityOf(record.caller);
+    const check = access.check(caller, low, high);
+    const finish: LongRenewal["finish"] = (rejection) => (rejection === null ? run() : deny(new rejection()));
+    const step = check.next();
+    if (step.done === true) return finish(step.value);
+    this.#longRenewals.push({ call: this.#held.hold(record), check, finish });
+    if (this.#longRenewals.length === 1) setImmediate(this.#advanceRenewals);
+  }
+
+  readonly #advanceRenewals = (): void => {
+    const renewals = this.#longRenewals;
+    for (let isCanceled = true; isCanceled && renewals.first !== undefined; renewals.dropFirst()) {
+      const { call, check, finish } = renewals.first;
+      isCanceled = !this.#held.has(call);
+      const step = isCanceled ? check.return(null) : check.next();
+      if (step.done !== true) renewals.push(renewals.first);
+      else if (!isCanceled) this.#resume(call, () => finish(step.value));
+    }
+    if (renewals.length > 0) setImmediate(this.#advanceRenewals);
+  };
 
   /** Waits until this member has caught up with the cluster. Then checks the permissions of a transaction. */
   checkTxn(done: (error: EtcdError | null) => void): void {

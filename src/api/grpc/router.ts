@@ -306,9 +306,7 @@ export class Router {
     const { callId } = this.#call.record;
     const { low, high } = renewedLease(...this.#call.request());
     const renew = (): void => this.#leases.message(...this.#call.idAndRequest());
-    this.#authorizer.ifPermitted(Permission.RenewLease, low, high, renew, (error) =>
-      this.#leases.failStream(callId, error),
-    );
+    this.#authorizer.ifMayRenew(low, high, renew, (error) => this.#leases.failStream(callId, error));
   }
 
   #watch(): void {

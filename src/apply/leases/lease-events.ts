@@ -11,7 +11,7 @@
  */
 import { assert, fail } from "../../platform/base/index.js";
 import type { LeaseObserver } from "../../state/lease/index.js";
-import { ApplyMessageKind } from "../messages/messages.js";
+import { ApplyMessageKind, type Outbox } from "../messages/messages.js";
 
 const headerBytes = 16;
 const eventBytes = 24;
@@ -20,10 +20,6 @@ const eventsMax = 512;
 const checkpointMark = -1;
 
 const leaseMessageBytesMax = headerBytes + eventsMax * eventBytes;
-
-interface Outbox {
-  send(bytes: Uint8Array, length: number): boolean;
-}
 
 /** Buffers lease events and sends them to the main thread. */
 export class LeaseEvents implements LeaseObserver {

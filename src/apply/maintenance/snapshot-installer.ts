@@ -101,6 +101,7 @@ export class SnapshotInstaller {
     leases.adopt(state.leases);
     membership.adopt(state.membership);
     alarms.adopt(state.alarms);
+    // This must follow the leases, because it makes `AccessEvents` copy their keys.
     auth.adopt(state.auth);
     tenants.adopt(state.tenants);
     applier.restored();

@@ -18,6 +18,7 @@
  *     u32 kind = 3, u32 0, then f64 each: appliedIndex, flushedIndex, revision, compactRevision,
  *     dbSize, dbSizeInUse, watchStreams, keyIndexBytes, isBackendFull
  *   LEASES   apply → main: see `lease-events.ts`
+ *   ACCESS   apply → main: see `access-events.ts`
  *
  * Thread: encoders run on the sending thread. Each reuses its own buffer and allocates no object per record.
  */
@@ -31,8 +32,15 @@ export const ApplyMessageKind = {
   Install: 5,
   Caller: 6,
   Limit: 7,
+  Access: 8,
 } as const;
 export type ApplyMessageKind = (typeof ApplyMessageKind)[keyof typeof ApplyMessageKind];
+
+/** The sending end of a mailbox. See `Mailbox`. */
+export interface Outbox {
+  send(bytes: Uint8Array, length: number): boolean;
+  sendParts?(head: Uint8Array, length: number, body: Uint8Array, isQuiet: boolean): boolean;
+}
 
 /** Placeholder call ID for an entry that this member proposed but that no call waits for. */
 export const noWaiterCallId = 0xffff_fffe;

@@ -1,5 +1,5 @@
 /**
- * The single place where permissions are checked, for entries, reads, watches and administrative calls alike. Set the
+ * Checks the permissions of entries, reads, watches and administrative calls (for renewals, see `LeaseAccess`). Set the
  * identity with `setCallerFromEntry()` or `setCaller()`, then call a check. Each check returns an error, or null if
  * allowed. As in etcd, a request is authorized for every key that it names, whichever branch a transaction takes.
  *
@@ -73,6 +73,24 @@ const anonymousIdentity: Identity = { user: "", revision: 0 };
 /** Identity of any caller that presents an invalid token. */
 const invalidTokenIdentity: Identity = { user: "", revision: 0 };
 
+/** Returns the identity of an authenticated user. `revision` is as in `TokenOwner`. */
+export function identityOfUser(user: string, revision: number): Identity {
+  return { user, revision: revision === zeroRevision ? 0 : revision || Infinity };
+}
+
+/** Returns the error that every key access by a caller gets, or null if its permissions on each key decide. */
+export function checkIdentity(
+  identity: Identity,
+  rights: Rights | undefined,
+  authRevision: number,
+): EtcdErrorClass | null {
+  const { user, revision } = identity;
+  if (identity === invalidTokenIdentity) return ErrInvalidAuthToken;
+  if (revision === 0) return user === "" && rights !== undefined ? null : ErrUserEmpty;
+  if (revision < authRevision) return ErrAuthOldRevision;
+  return rights === undefined ? ErrPermissionDenied : null;
+}
+
 /** A Raft entry's cached RequestHeader, without its request ID, and the identity parsed from it. */
 interface CachedHeader {
   readonly bytes: Uint8Array;
@@ -102,10 +120,7 @@ export class Authorizer {
   // The current caller and its permissions.
   #identity = anonymousIdentity;
   #rights: Rights | undefined;
-  /**
-   * The error that every key access by the current caller gets, such as for an invalid auth token. Null if the caller
-   * is valid, so that its permissions on each key decide.
-   */
+  /** The result of `checkIdentity`. */
   #rejection: EtcdErrorClass | null = null;
 
   constructor(auth: AuthStore, leases: Pick<LeaseTable, "has" | "keyCountOf" | "everyKey">) {
@@ -123,7 +138,7 @@ export class Authorizer {
    * increase.
    */
   addCaller(number: number, user: string, revision: number): void {
-    this.#callers.set(number, { user, revision: revision === zeroRevision ? 0 : revision || Infinity });
+    this.#callers.set(number, identityOfUser(user, revision));
     this.#callers.delete(number - callersMax);
   }
 
@@ -170,15 +185,7 @@ export class Authorizer {
   #setIdentity(identity: Identity): void {
     this.#identity = identity;
     this.#rights = this.#auth.rightsOf(identity.user);
-    this.#rejection = this.#checkIdentity(identity, this.#rights);
-  }
-
-  #checkIdentity(identity: Identity, rights: Rights | undefined): EtcdErrorClass | null {
-    const { user, revision } = identity;
-    if (identity === invalidTokenIdentity) return ErrInvalidAuthToken;
-    if (revision === 0) return user === "" && rights !== undefined ? null : ErrUserEmpty;
-    if (revision < this.#auth.revision) return ErrAuthOldRevision;
-    return rights === undefined ? ErrPermissionDenied : null;
+    this.#rejection = checkIdentity(identity, this.#rights, this.#auth.revision);
   }
 
   get #hasInvalidToken(): boolean {

@@ -10,7 +10,7 @@
  * - At most `revokesMax` revokes are in flight, so that leases which expire together do not starve client requests.
  * - A lease does not expire while a renewal that reached this member in time may be unread.
  */
-import { appliedBefore, InternalCallWriter, InternalOp, readLeaseEvents } from "../../apply/index.js";
+import { appliedBefore, InternalCallWriter, InternalOp, type LeaseAccess, readLeaseEvents } from "../../apply/index.js";
 import type { Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { EtcdError } from "../../proto/errors/index.js";
@@ -81,6 +81,7 @@ interface LeaseKeeperOptions {
     /** Processes the lease events that the apply thread has sent so far. */
     poll?(): void;
     readonly revision: number;
+    readonly leaseAccess?: LeaseAccess;
   };
   readonly replies: StreamSink;
   readonly nowMs: () => number;
@@ -225,6 +226,13 @@ export class LeaseKeeper {
   /** Processes the lease events that the apply thread has sent so far. */
   pollEvents(): void {
     this.#options.apply.poll?.();
+  }
+
+  /** Returns the current permissions for renewals, or null while the apply thread is still sending them. */
+  currentAccess(): LeaseAccess | null {
+    this.pollEvents();
+    const { leaseAccess } = this.#options.apply;
+    return leaseAccess?.isComplete === true ? leaseAccess : null;
   }
 
   get nowMs(): number {

@@ -1,5 +1,5 @@
 /** The inputs of `MemberCore`: its injected dependencies and the state recovered from disk. */
-import type { ApplyProgress, CallsHeader } from "../../apply/index.js";
+import type { ApplyProgress, CallsHeader, LeaseAccess } from "../../apply/index.js";
 import type { AlarmBoard, Logger, Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { LoopTimer } from "../../platform/native/index.js";
@@ -25,6 +25,7 @@ interface MemberApply extends Applier, CallerTable {
   readonly progress: Readonly<ApplyProgress>;
   /** See `ApplyChannel.revision`. */
   readonly revision: number;
+  readonly leaseAccess?: LeaseAccess;
   /** Sends call-batch records to the apply thread, which responds once the header's `minAppliedIndex` is applied. */
   calls(header: CallsHeader, records: Uint8Array, length: number): void;
   /** Processes the lease events that the apply thread has sent so far. */

@@ -1,6 +1,6 @@
 /**
  * The main thread's end of the two mailboxes that connect it to the apply thread. Sends committed entries and calls,
- * and receives progress reports and lease events.
+ * and receives progress reports, lease events and access events.
  *
  * Invariant: messages reach the apply thread in the order in which they were submitted. While its mailbox is full,
  * further messages are held here and `blocked` is true; producers must then pause.
@@ -11,6 +11,8 @@ import {
   ApplyMessageKind,
   ApplyMessageWriter,
   emptyProgress,
+  LeaseAccess,
+  readAccessEvents,
   readProgress,
   type ApplyProgress,
   type CallsHeader,
@@ -35,6 +37,8 @@ export interface ApplyChannelHooks {
 
 export class ApplyChannel {
   readonly progress: ApplyProgress = emptyProgress();
+  /** After `poll`, it is never older than a response that a client has seen. */
+  readonly leaseAccess = new LeaseAccess();
   /** Memory that is shared with the apply thread, which must be given it as `ApplyInit.revisionCell`. */
   readonly revisionCell = new BigInt64Array(new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT));
   /** Called with the call IDs of each batch of entries sent to the apply thread. */
@@ -153,8 +157,11 @@ export class ApplyChannel {
       }
       const { view } = inbox;
       for (let at = 0; at < length; at += mailboxPrefixBytes + Math.ceil(view.getUint32(at, true) / 8) * 8) {
-        if (view.getUint32(at + mailboxPrefixBytes, true) === ApplyMessageKind.Leases) {
+        const kind = view.getUint32(at + mailboxPrefixBytes, true);
+        if (kind === ApplyMessageKind.Leases) {
           this.#hooks.leases(view, at + mailboxPrefixBytes);
+        } else if (kind === ApplyMessageKind.Access) {
+          readAccessEvents(view, at + mailboxPrefixBytes, this.leaseAccess);
         } else {
           readProgress(view, at + mailboxPrefixBytes, this.progress);
           hasProgress = true;

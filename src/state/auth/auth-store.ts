@@ -43,9 +43,9 @@ import {
 import { Bucket, nameBytesMax, type Backend, type SmallBucket } from "../../storage/backend/index.js";
 import { applyGrant, hasRange, isAmbiguous, needsRevoke, unorderedKeysOf, withPermissions } from "./grants.js";
 import { bytesOfName, nameFromBytes } from "./names.js";
-import { Rights } from "./rights.js";
+import type { RightsChange } from "./rights-replica.js";
+import { mergeRights, type Rights, type RoleExtensions, rootName } from "./rights.js";
 
-const rootName = "root";
 /** bcrypt uses only this many bytes of a password. */
 export const passwordBytesMax = 72;
 const encoder = new TextEncoder();
@@ -64,12 +64,10 @@ interface User extends Omit<StoredUser, "roles"> {
   readonly roles: readonly string[];
 }
 
-/** etcd-ts extensions to roles. They are stored outside the auth buckets. */
-export interface RoleExtensions {
-  /** For each role, the other roles whose permissions it includes. */
-  readonly included: ReadonlyMap<string, readonly string[]>;
-  /** Roles of callers without credentials. */
-  readonly anonymous: readonly string[];
+export interface AuthObserver {
+  rightsChanged(change: RightsChange): void;
+  /** Called when authentication was enabled or disabled, or a snapshot has replaced the state. */
+  reset(): void;
 }
 
 /** The root role's implicit permission: read and write access to every key. */
@@ -106,6 +104,14 @@ function load<T extends { name: Uint8Array }>(
   return new Map(backend.entries(bucket).map(({ key, value }) => [nameFromBytes(key), decode(value)]));
 }
 
+function roleChange(name: string, record: Uint8Array): RightsChange {
+  return { kind: "role", name, record: Buffer.from(record).toString("base64") };
+}
+
+function extensionsChange({ included, anonymous }: RoleExtensions): RightsChange {
+  return { kind: "extensions", included: [...included], anonymous };
+}
+
 export class AuthStore {
   readonly #backend: Backend;
   readonly #logger: Logger;
@@ -116,6 +122,7 @@ export class AuthStore {
   /** Cache of merged permissions by user name, filled on demand. "" stands for callers without credentials. */
   readonly #rights = new Map<string, Rights>();
   #extensions: RoleExtensions = { included: new Map(), anonymous: [] };
+  observer: AuthObserver | undefined = undefined;
 
   /** Loads the auth state from the backend. */
   constructor(backend: Backend, logger: Logger) {
@@ -135,6 +142,15 @@ export class AuthStore {
     this.#isEnabled = other.#isEnabled;
     this.#revision = other.#revision;
     this.extensions = other.#extensions;
+    this.observer?.reset();
+  }
+
+  /** Yields the changes that bring an empty `RightsReplica` up to date. The store may change between two of them. */
+  *asChanges(): Generator<RightsChange> {
+    yield { kind: "revision", revision: this.#revision };
+    yield extensionsChange(this.#extensions);
+    for (const [name, { roles }] of this.#users) yield { kind: "user", name, roles };
+    for (const [name, role] of this.#roles) yield roleChange(name, encodeRole(role));
   }
 
   /** Writes the initial auth revision to a new store, as etcd does before the first entry. */
@@ -184,6 +200,7 @@ export class AuthStore {
   set extensions(extensions: RoleExtensions) {
     this.#extensions = extensions;
     this.#rights.clear();
+    this.observer?.rightsChanged(extensionsChange(extensions));
   }
 
   /**
@@ -196,11 +213,7 @@ export class AuthStore {
     const { anonymous, included } = this.#extensions;
     const directRoles = name === "" ? anonymous : (this.#users.get(name)?.roles ?? []);
     if (directRoles.length === 0 && !this.#users.has(name)) return undefined;
-    const roles = new Set(directRoles);
-    // A Set iterator also visits the roles added here, which makes inclusion transitive.
-    for (const role of roles) for (const other of included.get(role) ?? []) roles.add(other);
-    const permissions = [...roles].flatMap((role) => this.#roles.get(role)?.keyPermission ?? []);
-    const rights = new Rights(roles.has(rootName), permissions);
+    const rights = mergeRights(directRoles, included, (role) => this.#roles.get(role)?.keyPermission ?? []);
     this.#rights.set(name, rights);
     return rights;
   }
@@ -247,6 +260,7 @@ export class AuthStore {
     if (user === undefined) return ErrUserNotFound;
     this.#users.delete(name);
     this.#backend.delete(Bucket.AuthUsers, bytesOfName(name));
+    this.observer?.rightsChanged({ kind: "user", name, roles: null });
     this.#bumpRevision();
     this.#logger.info("deleted a user", { "user-name": name, "user-roles": user.roles });
     return null;
@@ -316,6 +330,7 @@ export class AuthStore {
     }
     if (!this.#roles.delete(name)) return ErrRoleNotFound;
     this.#backend.delete(Bucket.AuthRoles, bytesOfName(name));
+    this.observer?.rightsChanged({ kind: "role", name, record: null });
     for (const user of this.#users.values()) {
       if (user.roles.includes(name)) this.#putUser({ ...user, roles: user.roles.filter((role) => role !== name) });
     }
@@ -376,23 +391,30 @@ export class AuthStore {
   }
 
   #putUser(user: User): void {
-    this.#users.set(nameFromBytes(user.name), user);
+    const name = nameFromBytes(user.name);
+    this.#users.set(name, user);
+    this.observer?.rightsChanged({ kind: "user", name, roles: user.roles });
     this.#backend.put(Bucket.AuthUsers, user.name, encodeUser({ ...user, roles: user.roles.map(bytesOfName) }));
   }
 
   #putRole(role: Role): void {
-    this.#roles.set(nameFromBytes(role.name), role);
-    this.#backend.put(Bucket.AuthRoles, role.name, encodeRole(role));
+    const name = nameFromBytes(role.name);
+    const record = encodeRole(role);
+    this.#roles.set(name, role);
+    this.observer?.rightsChanged(roleChange(name, record));
+    this.#backend.put(Bucket.AuthRoles, role.name, record);
   }
 
   #setEnabled(isEnabled: boolean): void {
     this.#isEnabled = isEnabled;
     this.#backend.put(Bucket.Auth, enabledKey, Uint8Array.of(isEnabled ? 1 : 0));
+    this.observer?.reset();
   }
 
   #bumpRevision(): void {
     this.#revision++;
     this.#rights.clear();
+    this.observer?.rightsChanged({ kind: "revision", revision: this.#revision });
     this.#backend.put(Bucket.Auth, revisionKey, this.#revisionBytes);
   }
 

@@ -8,6 +8,17 @@ import { type KeyRange, RangeSet } from "./range-set.js";
 export const Access = { Read: 0, Write: 1 } as const;
 export type Access = (typeof Access)[keyof typeof Access];
 
+/** The name of the administrator, and of the role that allows everything. */
+export const rootName = "root";
+
+/** etcd-ts extensions to roles. They are stored outside the auth buckets. */
+export interface RoleExtensions {
+  /** For each role, the other roles whose permissions it includes. */
+  readonly included: ReadonlyMap<string, readonly string[]>;
+  /** Roles of callers without credentials. */
+  readonly anonymous: readonly string[];
+}
+
 function rangeOf({ key, rangeEnd }: Permission): KeyRange {
   if (rangeEnd.length === 0) {
     const next = new Uint8Array(key.length + 1);
@@ -86,4 +97,16 @@ export class Rights {
     if (this.isRoot) return true;
     return (access === Access.Read ? this.#read : this.#write).covers(bytes, start, end, endStart, endEnd);
   }
+}
+
+/** Merges the permissions of `directRoles` and of the roles that they include. */
+export function mergeRights(
+  directRoles: readonly string[],
+  included: RoleExtensions["included"],
+  permissionsOf: (role: string) => readonly Permission[],
+): Rights {
+  const roles = new Set(directRoles);
+  // A Set iterator also visits the roles added here, which makes inclusion transitive.
+  for (const role of roles) for (const other of included.get(role) ?? []) roles.add(other);
+  return new Rights(roles.has(rootName), [...roles].flatMap(permissionsOf));
 }

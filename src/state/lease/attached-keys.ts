@@ -74,19 +74,24 @@ export class AttachedKeys {
     while (this.#first[slot] !== none) this.#remove(this.#first[slot]!);
   }
 
-  /** Attaches the key `bytes[start, end)` to the lease at `slot`, or detaches it if `slot` is −1. */
-  attach(bytes: Uint8Array, start: number, end: number, slot: number): void {
-    if (slot === none && this.#count === 0) return;
+  /**
+   * Attaches the key `bytes[start, end)` to the lease at `slot`, or detaches it if `slot` is −1. Returns its previous
+   * slot, or −1.
+   */
+  attach(bytes: Uint8Array, start: number, end: number, slot: number): number {
+    if (slot === none && this.#count === 0) return none;
     const hash = hashOfBytes(bytes, start, end, this.#hashSeed);
     const item = this.#find(hash, bytes, start, end);
+    const previous = item === none ? none : this.#slot[item]!;
     if (item === none) {
       if (slot !== none) this.#add(hash, bytes, start, end, slot);
     } else if (slot === none) {
       this.#remove(item);
-    } else if (this.#slot[item] !== slot) {
+    } else if (previous !== slot) {
       this.#unlinkFromLease(item);
       this.#linkToLease(item, slot);
     }
+    return previous;
   }
 
   /** Returns copies of the keys of the lease at `slot`, most recently attached first. */

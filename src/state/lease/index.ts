@@ -20,6 +20,7 @@
  *   clock.takeExpired(revokesMax, (low, high) => proposeRevoke(low, high));
  */
 export type { KeyWalk } from "./attached-keys.js";
+export { KeysReplica } from "./keys-replica.js";
 export { LeaseClock, Renewal } from "./lease-clock.js";
 export { leaseIdOf, signedLeaseIdOf } from "./lease-id.js";
-export { LeaseTable, minimumTtl, type LeaseObserver } from "./lease-table.js";
+export { LeaseTable, minimumTtl, type KeyObserver, type LeaseObserver } from "./lease-table.js";

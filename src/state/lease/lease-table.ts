@@ -33,6 +33,11 @@ export interface LeaseObserver {
   checkpointed(low: number, high: number, remainingTtl: number): void;
 }
 
+export interface KeyObserver {
+  /** Called when the lease of the key `bytes[start, end)` has changed. An ID of 0 means that it has none now. */
+  keyMoved(bytes: Uint8Array, start: number, end: number, low: number, high: number): void;
+}
+
 /** All leases and their keys. Lease IDs are int64 values passed as two unsigned 32-bit halves. */
 export class LeaseTable {
   readonly #backend: Backend;
@@ -45,6 +50,8 @@ export class LeaseTable {
   /** Remaining TTLs, by slot, from checkpoints that were not persisted to the backend. */
   #unstored = new Map<number, number>();
   observer: LeaseObserver | undefined = undefined;
+  /** Is not notified by `adopt`. */
+  keyObserver: KeyObserver | undefined = undefined;
 
   /** Loads the leases from the backend. `ttlMin` is in seconds (see `minimumTtl`). For `hashSeed`, see `IdTable`. */
   constructor(backend: Backend, ttlMin: number, hashSeed: number) {
@@ -195,12 +202,15 @@ export class LeaseTable {
   /** Called when the store has put the key `bytes[start, end)` with this lease. An ID of 0 means no lease. */
   keyPut(bytes: Uint8Array, start: number, end: number, low: number, high: number): void {
     const slot = (low | high) === 0 ? -1 : this.#ids.find(low, high);
-    this.#keys.attach(bytes, start, end, slot);
+    const previous = this.#keys.attach(bytes, start, end, slot);
+    if (previous === slot) return;
+    if (slot === -1) this.keyObserver?.keyMoved(bytes, start, end, 0, 0);
+    else this.keyObserver?.keyMoved(bytes, start, end, low, high);
   }
 
   /** Called when the store has deleted the key. */
   keyDeleted(bytes: Uint8Array, start: number, end: number): void {
-    this.#keys.attach(bytes, start, end, -1);
+    if (this.#keys.attach(bytes, start, end, -1) !== -1) this.keyObserver?.keyMoved(bytes, start, end, 0, 0);
   }
 
   /** Reports every lease to `observer` as if it had just been granted. */
