@@ -263,7 +263,7 @@ class ClientApi implements Api {
     if (!core.isDiverged) this.#logger.info("ready to serve client requests");
     // Clients connect as soon as the line above is logged, but the cluster version is set a moment later. Their calls
     // wait in the edge until then. Health probes do not, because a member that is partitioned now never learns it.
-    await Promise.race([core.capable, core.diverged]);
+    await core.acceptsCalls;
     this.#edge.setHandshakeDelay(0);
     const tracer = this.#spans === null ? null : new CallTracer(this.#spans);
     if (tracer !== null) server.onCommitted((callIds) => tracer.committed(callIds));

@@ -6,7 +6,7 @@
  * before the member is ready to serve.
  *
  *   const api = startApi(config, { logger, commandLine, fatal, tls });  // opens the listeners
- *   const server = await EtcdServer.start({ …, methods: api.methodPaths, … });
+ *   const server = await startServer({ …, methods: api.methodPaths, … });
  *   await api.serve(server);                                            // accepts calls once there is a quorum
  *   await api.close();
  *
@@ -15,3 +15,5 @@
  */
 export { startApi, type Api } from "./api.js";
 export { DescriptorLimitError } from "./descriptors.js";
+export { OfflineSwitch } from "./offline-switch.js";
+export { RequestLog } from "./request-stats.js";

@@ -8,13 +8,15 @@ import { type Edge, EdgeListenError } from "../platform/native/index.js";
 /** Interval between attempts to listen. Another process can take a port while it is closed. */
 const retryMs = 1000;
 
+type Listeners = Pick<Edge, "goOffline" | "goOnline">;
+
 export class OfflineSwitch {
-  readonly #edge: Edge;
+  readonly #edge: Listeners;
   readonly #logger: Logger;
   #isOffline = false;
   #retry: NodeJS.Timeout | undefined;
 
-  constructor(edge: Edge, logger: Logger) {
+  constructor(edge: Listeners, logger: Logger) {
     this.#edge = edge;
     this.#logger = logger;
   }

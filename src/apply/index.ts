@@ -53,6 +53,7 @@ export type {
   RebuildRequest,
   StateSample,
   InstallMark,
+  ToApply,
   ToApplyWorker,
 } from "./messages/control.js";
 export { ApplyThread, type ApplyLimits, type BackendEvents } from "./apply-thread.js";

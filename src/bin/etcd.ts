@@ -52,7 +52,8 @@ import {
   BootstrapError,
   checkHost,
   DataDirError,
-  EtcdServer,
+  type EtcdServer,
+  startServer,
   readRootPassword,
   requireAuth,
 } from "../server/index.js";
@@ -192,7 +193,7 @@ class Member {
     const { address: localAddress, lines } = memberAddress(config);
     for (const { level = "warn", message, fields } of lines) this.#logger[level](message, fields);
     const network = await listenToPeers(config, { logger: this.#logger, registry, tls: peerTls, localAddress });
-    const server = await EtcdServer.start({
+    const server = await startServer({
       config,
       network,
       environment: process.env,
@@ -216,7 +217,7 @@ class Member {
       "cluster-id": memberIdText(server.clusterId),
     });
     void server.core.ready.then(() => (this.#isReady = true));
-    if (rootPassword !== null) await requireAuth(server.core, server.passwords, rootPassword);
+    if (rootPassword !== null) await requireAuth(server, rootPassword);
     if (rootPassword !== null && !(await server.isRootPassword(rootPassword))) {
       this.#logger.warn("the password of root differs from --auth-root-password-file", {
         path: config.authRootPasswordFile,

@@ -1,7 +1,7 @@
 /**
  * The server side of one member: Raft's host, proposals and the calls that wait for them, linearizable reads, and
- * the data directory. `EtcdServer.start` starts a member on a real disk and network; `MemberCore` holds the logic,
- * which the simulation also runs.
+ * the data directory. `EtcdServer.start` assembles a member on the ports that it is given, which are
+ * the operating system's in `startServer`, and models in the simulation.
  *
  * Thread: main.
  *
@@ -34,16 +34,19 @@ export { boltCopyOf } from "./offline/to-etcd.js";
 export { verifyWalMatchesBackend } from "./recovery/wal-backend-check.js";
 export { EtcdServer } from "./member/etcd-server.js";
 export type { ConfChangeDone, ConfChangeOutcome } from "./cluster/conf-changes.js";
-export { MemberCore, type AuthListener } from "./member/member-core.js";
-export { Ticker } from "./member/ticker.js";
-export { ApplyChannel } from "./requests/apply-channel.js";
+export type { MemberCore, AuthListener } from "./member/member-core.js";
+export { startServer } from "./member/start-server.js";
+export { systemClock, type CancelTimer, type MemberClock } from "./member/clock.js";
+export type { MemberPorts, MemberStorage } from "./member/ports.js";
+export type { StorageHooks } from "./bootstrap/storage.js";
+export { ApplyClient } from "./requests/apply-client.js";
+export { applySettings, type ApplyWorker, type ApplyWorkerListener } from "./requests/apply-worker.js";
 export type { MemberLimits } from "./member/member-dependencies.js";
 export { addServerMetrics } from "./member/metrics.js";
 export { InternalOp, Permission, type RenewalCheck } from "../apply/index.js";
 export { anonymousCaller, type Callers, invalidTokenCaller } from "./requests/callers.js";
-export type { MemberSnapshots, OpenSnapshot } from "./raft/snapshot-sender.js";
+export type { OpenSnapshot } from "./raft/snapshot-sender.js";
 export { raftStatusOf } from "./raft/raft-status.js";
-export { PeerService } from "./member/peer-service.js";
 export { Defragmentations, type DefragmentListener } from "./maintenance/defragmentations.js";
 export { Replies, type ErrorSink } from "./requests/replies.js";
 export type { LeaseListener } from "./leases/lease-keeper.js";

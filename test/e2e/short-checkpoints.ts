@@ -7,7 +7,7 @@ import { createLogger } from "../../src/platform/base/index.js";
 import { loadConfig } from "../../src/platform/config/index.js";
 import { writeBounded } from "../../src/platform/native/index.js";
 import { NoNetwork } from "../../src/peer/index.js";
-import { addServerMetrics, EtcdServer } from "../../src/server/index.js";
+import { addServerMetrics, startServer } from "../../src/server/index.js";
 
 const leaseCheckpointMs = 500;
 
@@ -20,7 +20,7 @@ const fatal = (message: string, fields: Readonly<Record<string, unknown>>): neve
   process.exit(1);
 };
 const api = startApi(config, { logger, commandLine: [], fatal, tls: null });
-const server = await EtcdServer.start({
+const server = await startServer({
   config,
   network: new NoNetwork(logger),
   methods: api.methodPaths,

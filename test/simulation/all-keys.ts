@@ -2,7 +2,7 @@
  * Final check of a run: reads all keys from one member and compares them with the oracle. This catches errors that all
  * members share, which the equal-state check misses, in keys that no client read or watched.
  */
-import { decodeRangeResponse, encodeRangeRequest } from "../../src/proto/index.js";
+import { decodeRangeResponse, encodeRangeRequest, kvRpc } from "../../src/proto/index.js";
 import type { SimulatedMember } from "./member.js";
 import { describeRange } from "./oracle.js";
 import { callUnary } from "./streams.js";
@@ -17,7 +17,7 @@ export function checkAllKeys(world: World, members: readonly SimulatedMember[], 
   if (member === undefined) return done();
   const everything = new Uint8Array(1);
   const message = encodeRangeRequest({ key: everything, rangeEnd: everything });
-  callUnary(world, member, { kind: "read", field: 0, message, timeoutMs }, ({ reply }) => {
+  callUnary(world, member, { rpc: kvRpc.Range, message, timeoutMs }, ({ reply }) => {
     if (reply?.code !== 0) {
       world.timeline.after(retryDelayMs, () => checkAllKeys(world, [...others, member], done));
       return;

@@ -12,6 +12,7 @@ import {
   encodePutRequest,
   encodeRangeRequest,
   encodeTxnRequest,
+  kvRpc,
   type DeleteRangeResponse,
   type KeyValue as Kv,
   type PutResponse,
@@ -21,17 +22,16 @@ import {
   type TxnResponse,
 } from "../../src/proto/index.js";
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
-import { isNoLeader, isNotCapable, isOverQuota } from "./calls.js";
+import { isNoLeader, isNotAdmitted, isOverQuota } from "./calls.js";
 import type { KeyValue, KvCall } from "./kv-model.js";
+import { memberFor } from "./lease-clients.js";
 import type { Call } from "./linearizability.js";
 import type { SimulatedMember } from "./member.js";
 import { describeDelete, describePut, describeRange, describeTxn, rejectedText } from "./oracle.js";
-import type { ServerCall } from "./member-calls.js";
 import type { Operation, OperationKind } from "./scenario.js";
+import { callUnary, type UnaryCall } from "./streams.js";
 import type { World } from "./world.js";
 
-const fieldOf = { put: 4, deleteRange: 5, txn: 6 } as const;
-const methodOf = { range: 0, txn: 1 } as const;
 /** Values of etcd's Compare.CompareTarget. */
 const target = { version: 0, mod: 2, value: 3 } as const;
 const ok = 0;
@@ -50,7 +50,7 @@ interface SeenKey {
 
 /** An encoded operation, with the guard and writes that describe it in the history. */
 interface Request {
-  readonly call: Pick<ServerCall, "kind" | "field" | "method" | "message">;
+  readonly call: Pick<UnaryCall, "rpc" | "message"> & { readonly kind: "write" | "read" | "localRead" };
   readonly guard: KeyValue | null;
   readonly writes: readonly KeyValue[];
   /** The revision to read, for a historical read. */
@@ -135,23 +135,13 @@ export class Clients {
   /** Performs one operation and calls `done` with whether it got a successful response. */
   perform(operation: Operation, done: (success: boolean) => void): void {
     const { timeline } = this.#world;
-    const member = this.#memberFor(operation.member);
+    const member = memberFor(this.#world, operation.member);
     if (member === null) {
       this.counts.refused++;
       timeline.after(20, () => done(false));
       return;
     }
     new Attempt(this.#world, this, operation, member, done).start();
-  }
-
-  /** Returns the requested member or, if it is down, the next one that is running. */
-  #memberFor(wanted: number): SimulatedMember | null {
-    const { members } = this.#world;
-    for (let i = 0; i < members.length; i++) {
-      const member = members[(wanted + i) % members.length]!;
-      if (member.process !== null) return member;
-    }
-    return null;
   }
 
   seen(key: string): SeenKey | undefined {
@@ -179,13 +169,11 @@ class Attempt {
   readonly #member: SimulatedMember;
   readonly #done: (success: boolean) => void;
   readonly #request: Request;
-  readonly #call: ServerCall;
   #startMs = 0;
   /**
    * The highest revision that any client had seen when this operation started. A linearizable read must not be older.
    */
   #revisionMin = 0;
-  #isFinished = false;
 
   constructor(
     world: World,
@@ -200,35 +188,34 @@ class Attempt {
     this.#member = member;
     this.#done = done;
     this.#request = requestOf(operation, clients);
-    const needsLeader = operation.needsLeader === true;
-    this.#call = { ...this.#request.call, needsLeader, index: 0, onReply: (reply) => this.#onReplySent(reply) };
   }
 
   start(): void {
-    const { timeline, netRandom } = this.#world;
-    this.#startMs = timeline.now;
+    const { timeoutMs, needsLeader = false } = this.#operation;
+    let result: OperationResult | null = null;
+    const onReplySent = (reply: Reply, index: number): void => void (result = this.#checkReply(reply, index));
+    this.#startMs = this.#world.timeline.now;
     this.#revisionMin = this.#clients.observedRevision;
-    timeline.after(netRandom.around(0.3), () => {
-      const { process } = this.#member;
-      if (process === null) this.#onFailure(null, true);
-      else process.calls.call(this.#call);
+    callUnary(this.#world, this.#member, { ...this.#call, timeoutMs, needsLeader, onReplySent }, (outcome) => {
+      if (outcome.reply === null) this.#onFailure(outcome.rejected);
+      else if (result !== null) this.#onSuccess(result);
+      // A rejected call counts as not executed. If it was executed anyway, the history check will detect that.
+      else this.#onFailure(isNotAdmitted(outcome.reply) || isOverQuota(outcome.reply));
     });
-    timeline.after(this.#operation.timeoutMs, () => this.#onFailure(null, false));
   }
 
-  /** Called when the reply leaves the member. Null means that the connection broke and the outcome is unknown. */
-  #onReplySent(reply: Reply | null): void {
-    const { timeline, netRandom } = this.#world;
-    const result = reply !== null && reply.code === ok ? this.#decode(reply) : null;
-    if (result !== null) this.#check(result);
-    else if (reply?.code === outOfRange) this.#checkCompacted(reply);
-    else if (isOverQuota(reply)) this.#checkOverQuota();
-    if (isNoLeader(reply)) this.#clients.counts.leaderless++;
-    timeline.after(netRandom.around(0.3), () => {
-      // A rejected call counts as not executed. If it was executed anyway, the history check will detect that.
-      if (result === null) this.#onFailure(null, isNoLeader(reply) || isNotCapable(reply) || isOverQuota(reply));
-      else this.#onSuccess(result);
-    });
+  get #call(): Request["call"] {
+    return this.#request.call;
+  }
+
+  /** Called when the reply leaves the member. Returns null for an error. */
+  #checkReply(reply: Reply, index: number): OperationResult | null {
+    const result = reply.code === ok ? this.#decode(reply) : null;
+    if (result !== null) this.#check(result, index);
+    else if (reply.code === outOfRange) this.#checkCompacted(reply);
+    else if (isOverQuota(reply)) this.#checkOverQuota(index);
+    else if (isNoLeader(reply)) this.#clients.counts.leaderless++;
+    return result;
   }
 
   #decode(reply: Reply): OperationResult {
@@ -236,9 +223,9 @@ class Attempt {
   }
 
   /** Checks a response against the oracle. It must be correct even if it never reaches the client. */
-  #check(result: OperationResult): void {
+  #check(result: OperationResult, index: number): void {
     const { oracle } = this.#world.checker;
-    const { kind, index } = this.#call;
+    const { kind } = this.#call;
     const { name } = this.#member;
     if (kind === "write") {
       const expected = oracle.expectedResponse(index);
@@ -268,8 +255,8 @@ class Attempt {
     this.#world.fail("correct responses", `${this.#member.name}: revision ${this.#request.revision}: ${text}`);
   }
 
-  #checkOverQuota(): void {
-    const expected = this.#world.checker.oracle.expectedResponse(this.#call.index)?.text;
+  #checkOverQuota(index: number): void {
+    const expected = this.#world.checker.oracle.expectedResponse(index)?.text;
     if (expected === rejectedText) return this.#world.faultCounts.note("write refused by a quota");
     const { keys, value } = this.#operation;
     this.#world.fail(
@@ -287,7 +274,6 @@ class Attempt {
   }
 
   #onSuccess(result: OperationResult): void {
-    if (this.#isFinished) return;
     this.#clients.noteRevision(result.revision);
     this.#clients.noteSeen(result.seen);
     const isPast = this.#request.revision !== undefined;
@@ -297,12 +283,11 @@ class Attempt {
   }
 
   /** Ends the operation after an error or a timeout. `rejected` means that it was certainly not executed. */
-  #onFailure(result: null, rejected: boolean): void {
-    if (this.#isFinished) return;
+  #onFailure(rejected: boolean): void {
     if (rejected) this.#clients.counts.refused++;
     else {
       this.#clients.counts.unknown++;
-      if (this.#call.kind === "write") this.#record(Infinity, result);
+      if (this.#call.kind === "write") this.#record(Infinity, null);
     }
     this.#finish(rejected ? "refused" : "unknown", null);
   }
@@ -313,7 +298,6 @@ class Attempt {
   }
 
   #finish(outcome: "ok" | "refused" | "unknown", result: OperationResult | null): void {
-    this.#isFinished = true;
     const { kind, keys, value } = this.#operation;
     this.#world.trace?.call({
       member: this.#member.name,
@@ -325,8 +309,8 @@ class Attempt {
   }
 }
 
-function write(field: number, message: Uint8Array): Request["call"] {
-  return { kind: "write", field, method: 0, message };
+function write(rpc: UnaryCall["rpc"], message: Uint8Array): Request["call"] {
+  return { kind: "write", rpc, message };
 }
 
 const equal = 0;
@@ -335,7 +319,7 @@ const equal = 0;
 function swap(operation: Operation, compare: TxnRequestInit["compare"]): Request["call"] {
   const [key, value] = [bytesOf(operation.keys[0]!), bytesOf(operation.value)];
   return write(
-    fieldOf.txn,
+    kvRpc.Txn,
     encodeTxnRequest({
       compare,
       success: [{ request: { case: "requestPut", value: { key, value, prevKv: true } } }],
@@ -353,13 +337,13 @@ function requestOf(operation: Operation, clients: Clients): Request {
   switch (kind) {
     case "put":
       return {
-        call: write(fieldOf.put, encodePutRequest({ key, value: bytesOf(value), prevKv: true })),
+        call: write(kvRpc.Put, encodePutRequest({ key, value: bytesOf(value), prevKv: true })),
         guard: null,
         writes: puts,
       };
     case "delete":
       return {
-        call: write(fieldOf.deleteRange, encodeDeleteRangeRequest({ key, prevKv: true })),
+        call: write(kvRpc.DeleteRange, encodeDeleteRangeRequest({ key, prevKv: true })),
         guard: null,
         writes: [[name, null]],
       };
@@ -368,21 +352,21 @@ function requestOf(operation: Operation, clients: Clients): Request {
       const serializable = kind === "localGet";
       const message = encodeRangeRequest({ key, serializable });
       return {
-        call: { kind: serializable ? "localRead" : "read", field: 0, method: methodOf.range, message },
+        call: { kind: serializable ? "localRead" : "read", rpc: kvRpc.Range, message },
         ...none,
       };
     }
     case "getOld": {
       const revision = Math.max(1, clients.observedRevision - (operation.back ?? 0));
       const message = encodeRangeRequest({ key, revision });
-      return { call: { kind: "read", field: 0, method: methodOf.range, message }, revision, ...none };
+      return { call: { kind: "read", rpc: kvRpc.Range, message }, revision, ...none };
     }
     case "getTwo": {
       const success = keys.map((each) => ({
         request: { case: "requestRange" as const, value: { key: bytesOf(each) } },
       }));
       return {
-        call: { kind: "read", field: 0, method: methodOf.txn, message: encodeTxnRequest({ success }) },
+        call: { kind: "read", rpc: kvRpc.Txn, message: encodeTxnRequest({ success }) },
         ...none,
       };
     }
@@ -390,7 +374,7 @@ function requestOf(operation: Operation, clients: Clients): Request {
       const success = keys.map((each) => ({
         request: { case: "requestPut" as const, value: { key: bytesOf(each), value: bytesOf(value), prevKv: true } },
       }));
-      return { call: write(fieldOf.txn, encodeTxnRequest({ success })), guard: null, writes: puts };
+      return { call: write(kvRpc.Txn, encodeTxnRequest({ success })), guard: null, writes: puts };
     }
     default:
       return swapOf(kind, operation, clients.seen(name), puts);

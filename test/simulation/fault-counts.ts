@@ -48,6 +48,7 @@ export const faultEffects = [
   "replaceMember",
   "fault in a joint configuration",
   "moveLeader",
+  "defragment",
   "rejoin",
   "setting for tenants made",
   "setting for tenants removed",

@@ -72,9 +72,6 @@ export class FaultInjector {
       case "falseExit":
         this.#reportFalseExit(fault);
         break;
-      case "defragment":
-        this.#member(fault.member).process?.defragment();
-        break;
       case "weather":
         this.#world.network.conditions = fault.weather;
         this.#after(fault.forMs, () => (this.#world.network.conditions = this.#world.scenario.weather));
@@ -86,6 +83,7 @@ export class FaultInjector {
         this.#member(fault.member).clock.changeRate(this.#world.timeline.now, fault.rate);
         this.#world.faultCounts.note("clock rate changed");
         break;
+      case "defragment":
       case "addMember":
       case "removeMember":
       case "updateMember":

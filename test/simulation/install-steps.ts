@@ -1,5 +1,6 @@
 /** Checks when a snapshot installation starts, and adds a delay and a crash point to each of its steps. */
 import { MemoryBackend } from "../../src/storage/backend/index.js";
+import { snapshotIndexOf } from "../../src/storage/snap/index.js";
 import type { FaultPoint } from "./simulated-wal.js";
 import type { SimulatedMember } from "./member.js";
 import type { Thread } from "./timeline.js";
@@ -21,7 +22,7 @@ export function observeInstall(member: SimulatedMember, backend: MemoryBackend, 
       applier.run(member.behavior.syncMs * diskRandom.pick(stepSyncs), resolve);
     });
   backend.beginInstall = async (file) => {
-    const snapshot = member.snapshots.get(file);
+    const snapshot = member.snapshots.get(snapshotIndexOf(file));
     if (snapshot !== undefined && !member.disk.holds(snapshot.consistentIndex, snapshot.term))
       member.world.fail("install after durable", `${member.name} installs ${file} before its WAL record is durable`);
     await step("beforeBuild");

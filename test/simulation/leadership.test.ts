@@ -18,7 +18,8 @@ function puts(members: number): Operation[] {
   const list: Operation[] = [];
   for (let i = 0; i < (endMs - 2000) / 100; i++) {
     const member = i % members;
-    const fields = { atMs: 2000 + i * 100, keys: [`k${member}`], value: `v${i}`, timeoutMs: 1000 };
+    // Between two ticks, so that a tick does not always find a put in flight.
+    const fields = { atMs: 2050 + i * 100, keys: [`k${member}`], value: `v${i}`, timeoutMs: 1000 };
     list.push({ ...fields, client: i, member, kind: "put" });
   }
   return list;

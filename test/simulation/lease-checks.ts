@@ -213,7 +213,7 @@ export class LeaseChecks {
     const checkpoint = known.checkpoints.findLast(({ index }) => index <= promotion.appliedIndex);
     if (checkpoint === undefined || checkpoint.atMs <= known.maybeRenewedUntilMs) return Infinity;
     // A checkpoint that is not stored is known only to the processes that have applied its entry themselves.
-    if (!checkpoint.isStored && checkpoint.index <= member.process!.loadedIndex) return Infinity;
+    if (!checkpoint.isStored && checkpoint.index <= member.process!.storage.loadedIndex) return Infinity;
     const later = (this.#written.get(id) ?? []).filter(
       ({ index, term }) => term < promotion.term && index > promotion.appliedIndex,
     );

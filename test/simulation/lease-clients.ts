@@ -12,16 +12,17 @@ import {
   encodeLeaseRevokeRequest,
   encodeLeaseTimeToLiveRequest,
   encodePutRequest,
+  kvRpc,
+  leaseRpc,
 } from "../../src/proto/index.js";
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
-import { isNotCapable, isOverQuota } from "./calls.js";
+import { isNotAdmitted, isOverQuota } from "./calls.js";
 import type { SimulatedMember } from "./member.js";
 import { rejectedText } from "./oracle.js";
 import { leader, type CompactionCall, type LeaseSpec } from "./scenario.js";
 import { callUnary, StreamCall, type UnaryCall } from "./streams.js";
 import type { World } from "./world.js";
 
-const field = { put: 4, compaction: 7, revoke: 9 } as const;
 /**
  * gRPC codes with which the apply thread rejects a request: lease not found, lease already exists, revision out of
  * range.
@@ -63,7 +64,7 @@ export class LeaseClients {
     callUnary(
       this.#world,
       at,
-      checkedWrite(this.#world, field.compaction, message, () => "compact()"),
+      checkedWrite(this.#world, kvRpc.Compact, message, () => "compact()"),
       (response) => {
         if (response.reply?.code !== 0) return;
         this.counts.compactions++;
@@ -79,7 +80,7 @@ export function memberFor(world: World, wanted: number): SimulatedMember | null 
   const first = wanted === leader ? members.indexOf(world.leader) : wanted;
   for (let i = 0; i < members.length; i++) {
     const member = members[(first + i) % members.length]!;
-    if (member.process !== null) return member;
+    if (member.isListening) return member;
   }
   return null;
 }
@@ -87,20 +88,18 @@ export function memberFor(world: World, wanted: number): SimulatedMember | null 
 /** Builds a write whose response is checked against the oracle. `describe` formats a successful response. */
 function checkedWrite(
   world: World,
-  fieldNumber: number,
+  rpc: UnaryCall["rpc"],
   message: Uint8Array,
   describe: (reply: Reply) => string,
-  kind: "write" | "grant" = "write",
 ): UnaryCall {
   const onReplySent = (reply: Reply, index: number): void => {
-    const isRejection = (applyErrorCodes.has(reply.code) && !isNotCapable(reply)) || isOverQuota(reply);
+    const isRejection = (applyErrorCodes.has(reply.code) && !isNotAdmitted(reply)) || isOverQuota(reply);
     if (reply.code !== 0 && !isRejection) return;
     const expected = world.checker.oracle.expectedResponse(index)?.text ?? "nothing: it is not committed";
     const got = isRejection ? rejectedText : describe(reply);
-    if (got !== expected)
-      world.fail("correct responses", `field ${fieldNumber}: ${got} (${reply.text}), not ${expected}`);
+    if (got !== expected) world.fail("correct responses", `${rpc.path}: ${got} (${reply.text}), not ${expected}`);
   };
-  return { kind, field: fieldNumber, message, timeoutMs, onReplySent };
+  return { rpc, message, timeoutMs, onReplySent };
 }
 
 /** Drives one lease from its grant until it is revoked or expires. */
@@ -126,7 +125,7 @@ class LeaseClient {
     if (at === null) return;
     const requested = this.#world.leaseChecks.clocks();
     const message = encodeLeaseGrantRequest({ TTL: ttl, ID: this.#chosenId });
-    const call = checkedWrite(this.#world, 8, message, (reply) => describeGrant(reply), "grant");
+    const call = checkedWrite(this.#world, leaseRpc.LeaseGrant, message, describeGrant);
     const onReplySent = (reply: Reply, index: number): void => {
       this.#index = index;
       call.onReplySent!(reply, index);
@@ -174,7 +173,7 @@ class LeaseClient {
     callUnary(
       this.#world,
       at,
-      checkedWrite(this.#world, field.put, message, () => "put()"),
+      checkedWrite(this.#world, kvRpc.Put, message, () => "put()"),
       () => {},
     );
   }
@@ -187,7 +186,7 @@ class LeaseClient {
     callUnary(
       this.#world,
       at,
-      checkedWrite(this.#world, field.revoke, message, () => "revoke()"),
+      checkedWrite(this.#world, leaseRpc.LeaseRevoke, message, () => "revoke()"),
       () => {},
     );
   }
@@ -214,7 +213,7 @@ class LeaseClient {
     const stream = new StreamCall(
       this.#world,
       at,
-      { kind: "keepAlive" },
+      { rpc: leaseRpc.LeaseKeepAlive },
       {
         message: (bytes) => {
           if (isOver) return;
@@ -241,7 +240,7 @@ class LeaseClient {
     const ledIn = leaderTerm(at);
     const remainingTtlMax = this.#world.leaseChecks.remainingTtlMax(this.#id, at);
     const message = encodeLeaseTimeToLiveRequest({ ID: this.#id, keys: true });
-    callUnary(this.#world, at, { kind: "timeToLive", field: 0, message, timeoutMs }, ({ reply }) => {
+    callUnary(this.#world, at, { rpc: leaseRpc.LeaseTimeToLive, message, timeoutMs }, ({ reply }) => {
       if (reply?.code !== 0) return;
       const { TTL, grantedTTL, keys } = decodeLeaseTimeToLiveResponse(reply.message);
       // An overdue lease that still exists may also have a TTL of -1.

@@ -1,7 +1,9 @@
 /** The state of a simulated member that outlives its processes: its disk, its clock and its lifecycle. */
+import type { Config } from "../../src/platform/config/index.js";
 import type { ConfState } from "../../src/proto/index.js";
-import type { ReplayedLog, MemberIdentity } from "../../src/server/index.js";
+import type { ReplayedLog, MemberIdentity, MemberStorage } from "../../src/server/index.js";
 import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/index.js";
+import { snapshotIndexOf } from "../../src/storage/snap/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { CheckedMember } from "./checker.js";
 import { SimulatedCheckpointFile } from "./checkpoint-file.js";
@@ -12,6 +14,7 @@ import type { World } from "./world.js";
 
 /** The behavior of a disk without faults. */
 export const healthyDisk = { writeMs: 0.1, syncMs: 0.5, flushMs: 50, hungUntil: 0, failNext: false } as const;
+export const ampleBytes = 2 ** 36;
 /** The wall clock at the start of a run: a date in 2026, in milliseconds since the epoch. */
 const wallStartMs = 1_780_000_000_000;
 const restartMs = 500;
@@ -19,7 +22,7 @@ const restartMs = 500;
 const removedDelayMs = 1000;
 
 /** A member's monotonic and wall clocks. */
-class MemberClock {
+class HostClock {
   /** Speed of the monotonic clock relative to simulated time. */
   rate = 1;
   /** Offset added to the wall clock. May be negative. */
@@ -52,13 +55,29 @@ export class SimulatedMember implements CheckedMember {
   readonly world: World;
   readonly name: string;
   readonly identity: MemberIdentity;
-  readonly clock = new MemberClock();
+  readonly config: Config;
+  readonly clock = new HostClock();
   readonly behavior: DiskBehavior & { flushMs: number } = { ...healthyDisk };
   disk = new LogDisk();
   backend = this.#newBackend();
   readonly checkpointFile = new SimulatedCheckpointFile(this);
-  /** Snapshots received from peers and completely stored on disk, by path. */
-  readonly snapshots = new Map<string, MemoryBackend>();
+  /** Snapshots received from peers and completely stored on disk, by index. */
+  readonly snapshots = new Map<number, MemoryBackend>();
+  /** The small state files, by path. */
+  readonly files = new Map<string, Buffer>();
+  readonly marks: MemberStorage["marks"] = {
+    lowDisk: { isSet: false },
+    quarantine: {
+      path: "",
+      read: () => null,
+      write: (reason) => this.world.fail("no false divergence", `${this.name}: ${reason}`),
+      clear: () => {},
+    },
+    setRemoved: () => {},
+    setLost: () => {},
+  };
+  /** The disk space that other programs leave to the database. */
+  availableBytes = ampleBytes;
   /** Whether the member's bootstrap entries are durable. */
   bootstrapped = false;
   process: MemberProcess | null = null;
@@ -81,6 +100,7 @@ export class SimulatedMember implements CheckedMember {
     this.joins = joins;
     this.world = world;
     this.name = name;
+    this.config = { ...world.config, name };
     this.identity = identity;
   }
 
@@ -93,6 +113,16 @@ export class SimulatedMember implements CheckedMember {
   /** Whether the member has finished starting and is visible to its peers. */
   get up(): boolean {
     return this.process !== null && this.process.core !== null;
+  }
+
+  /** Whether a client can connect. */
+  get isListening(): boolean {
+    return this.process?.edge.isListening === true;
+  }
+
+  /** Whether the member is a learner that serves only serializable reads. */
+  get rejectsWrites(): boolean {
+    return this.process?.core?.cluster.view.local?.isLearner === true && !this.config.serveAsLearner;
   }
 
   start(): void {
@@ -146,7 +176,7 @@ export class SimulatedMember implements CheckedMember {
 
   #newBackend(): MemoryBackend {
     const openSnapshot = (file: string): MemoryBackend => {
-      const found = this.snapshots.get(file);
+      const found = this.snapshots.get(snapshotIndexOf(file));
       return found ?? this.world.fail("every snapshot mark has its snapshot file", `${this.name} has no ${file}`);
     };
     return new MemoryBackend({ flushAtOnce: false, openSnapshot });
@@ -209,7 +239,7 @@ export class SimulatedMember implements CheckedMember {
       return;
     }
     this.#stopping = true;
-    process.stop(() => {
+    const stopped = (): void => {
       if (this.process !== process) return;
       this.#stopping = false;
       process.kill();
@@ -217,7 +247,8 @@ export class SimulatedMember implements CheckedMember {
       this.world.trace?.note(this, "stop");
       this.#crashBackend();
       this.world.timeline.after(downMs, () => this.start());
-    });
+    };
+    process.stop().then(stopped, process.failed);
   }
 
   faultPoint(point: FaultPoint): void {

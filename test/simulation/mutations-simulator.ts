@@ -27,20 +27,15 @@ export const simulatorMutations: readonly Mutation[] = [
     "a later leader",
     edit("test/simulation/message-durability", "if (isSuperseded(m, sender.disk))", "if (false)"),
   ),
-  falseFailure(
-    "a leader between two ticks is missed",
-    "leaderless ticks",
-    edit("test/simulation/require-leader", "this.#leaderlessTicks = 0;", ""),
-  ),
   falseFailure("dropped proposals get no time", "overloaded leader", edit(world, "this.#droppedProposals++;", ";")),
   falseFailure(
     "a checkpoint in memory must survive a restart",
     "in a restart",
-    edit("test/simulation/process", "this.#loadedIndex = ready.consistentIndex;", ""),
+    edit("test/simulation/storage", "this.loadedIndex = ready.consistentIndex;", ""),
   ),
   falseFailure(
     "a checkpoint in memory must survive a snapshot",
     "in a snapshot",
-    edit("test/simulation/process", "this.#loadedIndex = mark.index;", ""),
+    edit("test/simulation/storage", "this.loadedIndex = mark.index;", ""),
   ),
 ];

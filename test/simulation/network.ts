@@ -183,8 +183,9 @@ export class Network {
       }
       trace?.message(from, to, message, sentAt, true);
       this.snapshots++;
-      file.stored = () => timeline.after(netRandom.around(this.conditions.delayMs), () => ended(!isCut()));
-      to.process!.receiveSnapshot(message, file);
+      file.stored = (isStored) =>
+        timeline.after(netRandom.around(this.conditions.delayMs), () => ended(isStored && !isCut()));
+      to.process!.peers.receiveSnapshot(message, file);
     });
     timeline.after(snapshotTimeoutMs, () => ended(false));
   }
@@ -212,7 +213,7 @@ export class Network {
         this.transmit(to, from, () => from.process?.peers.handler?.removed());
       } else if (process !== null && to.up) {
         trace?.message(from, to, message, sentAt, true);
-        process.deliver(message);
+        process.peers.receive(message);
       } else if (times > 0) timeline.after(retryDelayMs, () => arrive(times - 1));
       else this.#lose(from, to, message);
     };

@@ -2,17 +2,41 @@
  * The simulated operator, which changes the cluster's membership during a run. It starts new members as soon as the
  * cluster has added them. Removed members must stop, and must be rejected if they are restarted.
  */
-import type { ConfChangeOutcome } from "../../src/server/index.js";
+import type { Reply } from "../../src/platform/native/batches.test-support.js";
+import { GrpcCode } from "../../src/proto/errors/index.js";
+import { clusterRpc, maintenanceRpc, replacementRpc, type MemberAddResponse } from "../../src/proto/index.js";
 import type { Member } from "../../src/state/membership/index.js";
 import { SimulatedMember } from "./member.js";
-import type { MemberProcess } from "./process.js";
 import { leader, type Fault } from "./scenario.js";
+import { callUnary } from "./streams.js";
 import type { World } from "./world.js";
 
-type Change = Extract<
-  Fault,
-  { kind: "addMember" | "removeMember" | "updateMember" | "promoteMember" | "replaceMember" | "moveLeader" | "rejoin" }
->;
+const commands = {
+  addMember: clusterRpc.MemberAdd,
+  removeMember: clusterRpc.MemberRemove,
+  updateMember: clusterRpc.MemberUpdate,
+  promoteMember: clusterRpc.MemberPromote,
+  replaceMember: replacementRpc.Replace,
+  moveLeader: maintenanceRpc.MoveLeader,
+  defragment: { ...maintenanceRpc.Defragment, encode: () => new Uint8Array(0) },
+} as const;
+type Command = keyof typeof commands;
+type Change = Extract<Fault, { kind: Command | "rejoin" }>;
+
+/** The fields of all commands' requests. Each RPC encodes those that it has. */
+interface Request {
+  readonly ID: bigint;
+  readonly targetID: bigint;
+  readonly peerURLs: readonly string[];
+  readonly isLearner: boolean;
+}
+type Response = Partial<MemberAddResponse>;
+
+interface CommandRpc {
+  readonly path: string;
+  readonly encode: (request: Request) => Uint8Array;
+  readonly decode: (message: Uint8Array) => Response;
+}
 
 /** Time after which a request without a response is canceled. */
 const requestTimeoutMs = 3000;
@@ -42,6 +66,7 @@ const expectedErrors: ReadonlySet<string> = new Set([
   "etcdserver: bad leader transferee",
   "etcdserver: request timed out",
   "etcdserver: request timed out, waiting for the applied index took too long",
+  "etcdserver: rpc not supported for learner",
   "raft proposal dropped",
 ]);
 
@@ -64,10 +89,12 @@ export class Operator {
       member?.rejoin();
       return;
     }
-    const { process } = at;
-    process?.main.run(0, () => {
-      if (process.core !== null) this.#request(change, process);
-    });
+    const isAddition = change.kind === "addMember" || change.kind === "replaceMember";
+    const known = [...(at.process?.core?.cluster.view.members.values() ?? [])];
+    if (change.kind === "addMember" && known.length >= membersMax) return;
+    const ID = "target" in change ? this.#targetOf(change, known) : at.id;
+    const peerURLs = [isAddition ? `http://n${this.#added++}:2380` : `http://u${change.atMs}:2380`];
+    this.#send(change.kind, { ID, targetID: ID, peerURLs, isLearner: "learner" in change && change.learner }, at);
   }
 
   /**
@@ -91,47 +118,29 @@ export class Operator {
     for (const member of this.#world.members) if (view?.removed.has(member.id) === true) member.onRemoved();
   }
 
-  #request(change: Exclude<Change, { kind: "rejoin" }>, process: MemberProcess, triesLeft = triesMax): void {
-    const { reconfiguration, transfer, view } = process.core!.cluster;
-    const target = "target" in change ? this.#targetOf(change, view.members.values()) : 0n;
-    let over = false;
-    const done = (outcome: ConfChangeOutcome): void => {
-      over = true;
-      this.#checkOutcome(change, target, outcome);
-      const shouldRetry = outcome.error?.message === notInSync && triesLeft > 0;
-      if (shouldRetry) process.main.run(retryDelayMs, () => this.#request(change, process, triesLeft - 1));
+  #send(kind: Command, request: Request, at: SimulatedMember, triesLeft = triesMax): void {
+    const world = this.#world;
+    const rpc: CommandRpc = commands[kind];
+    const onReplySent = ({ code, message }: Reply): void => {
+      if (code === GrpcCode.OK && !hadEffect(kind, request, rpc.decode(message), at))
+        world.fail("changes take effect", `${kind} of ${request.ID.toString(16)} at ${at.name}`);
     };
-    const begin = (): (() => void) => {
-      switch (change.kind) {
-        case "addMember": {
-          if (view.members.size >= membersMax) return () => {};
-          const urls = [`http://n${this.#added++}:2380`];
-          return reconfiguration.add(urls, change.learner, (outcome, added) => {
-            done(outcome);
-            if (outcome.error === null) this.#start(added!);
-          });
-        }
-        case "replaceMember":
-          return reconfiguration.replace(target, [`http://n${this.#added++}:2380`], (outcome, added) => {
-            done(outcome);
-            if (outcome.error === null) this.#start(added!);
-          });
-        case "removeMember":
-          return reconfiguration.remove(target, done);
-        case "updateMember":
-          return reconfiguration.update(target, [`http://u${change.atMs}:2380`], done);
-        case "promoteMember":
-          return reconfiguration.promote(target, done);
-        case "moveLeader":
-          return transfer.moveLeader(target, (error) =>
-            done({ members: error === null ? [] : null, error } as ConfChangeOutcome),
-          );
-      }
-    };
-    const cancel = begin();
-    process.main.run(requestTimeoutMs, () => {
-      if (!over) cancel();
+    const call = { rpc, message: rpc.encode(request), timeoutMs: requestTimeoutMs, cancels: true, onReplySent };
+    callUnary(world, at, call, ({ reply }) => {
+      if (reply === null) return;
+      world.trace?.note(null, "change", `${kind}: ${reply.text || "done"}`);
+      if (reply.code === GrpcCode.OK) return this.#succeeded(kind, rpc.decode(reply.message));
+      this.rejected++;
+      if (!expectedErrors.has(reply.text)) world.fail("only etcd's errors are returned", `${kind}: ${reply.text}`);
+      if (reply.text === notInSync && triesLeft > 0)
+        world.timeline.after(retryDelayMs, () => this.#send(kind, request, at, triesLeft - 1));
     });
+  }
+
+  #succeeded(kind: Command, { member }: Response): void {
+    this.done++;
+    this.#world.faultCounts.note(kind);
+    if (member !== undefined) this.#start({ ...member, id: member.ID });
   }
 
   /** Returns the ID of a change's target. A promotion targets a learner if there is one. */
@@ -143,33 +152,38 @@ export class Operator {
     return candidates[target % candidates.length]!.id;
   }
 
-  #checkOutcome(change: Change, target: bigint, { members, error }: ConfChangeOutcome): void {
-    this.#world.trace?.note(null, "change", `${change.kind}: ${error?.message ?? "done"}`);
-    if (error !== null) {
-      this.rejected++;
-      if (!expectedErrors.has(error.message))
-        this.#world.fail("only etcd's errors are returned", `${change.kind}: ${error.message}`);
-      return;
-    }
-    this.done++;
-    this.#world.faultCounts.note(change.kind);
-    const found = members.find(({ id }) => id === target);
-    const isRight =
-      change.kind === "removeMember"
-        ? found === undefined
-        : change.kind === "promoteMember"
-          ? found?.isLearner === false
-          : change.kind === "updateMember"
-            ? found?.peerURLs.length === 1
-            : true;
-    if (!isRight) this.#world.fail("changes take effect", `${change.kind} of ${target.toString(16)}`);
-  }
-
-  #start({ id, peerURLs }: Member): void {
+  #start({ id, peerURLs }: Pick<Member, "id" | "peerURLs">): void {
     const world = this.#world;
     if (world.memberOf(id) !== undefined) return;
     const name = /\/\/([^:]*)/.exec(peerURLs[0]!)![1]!;
     const { clusterId } = world.members[0]!.identity;
     world.join(new SimulatedMember(world, name, { memberId: id, clusterId }, true));
+  }
+}
+
+/** Returns whether a command for which member `at` is sending a successful response has had its effect. */
+function hadEffect(
+  kind: Command,
+  { ID, peerURLs }: Request,
+  { members, member }: Response,
+  at: SimulatedMember,
+): boolean {
+  const target = members?.find((each) => each.ID === ID);
+  const isAdded = members?.some((each) => each.ID === member?.ID && each.peerURLs.join() === peerURLs.join()) === true;
+  switch (kind) {
+    case "addMember":
+      return isAdded;
+    case "replaceMember":
+      return isAdded && (target === undefined || target.replacedBy === member?.ID);
+    case "removeMember":
+      return target === undefined;
+    case "promoteMember":
+      return target?.isLearner === false;
+    case "updateMember":
+      return target?.peerURLs.join() === peerURLs.join();
+    case "moveLeader":
+      return at.process!.core!.leader === ID;
+    case "defragment":
+      return true;
   }
 }

@@ -96,7 +96,7 @@ interface Quota {
 type Puts = readonly { readonly key: Uint8Array; readonly value: Uint8Array }[];
 
 /** Minimum TTL, in seconds. */
-const leaseTtlMin = 2;
+export const leaseTtlMin = 2;
 /** The expected response text of a rejected request. */
 export const rejectedText = "rejected";
 

@@ -21,8 +21,8 @@ import type { MemberProcess } from "./process.js";
 /** A snapshot file in transit. It carries the backend object itself, because a simulated disk does not read bytes. */
 export class SimulatedFile implements SnapshotBytes {
   readonly backend: MemoryBackend;
-  /** Called once the file is completely stored on the receiver's disk. */
-  stored: () => void = () => {};
+  /** Called once the file is completely stored on the receiver's disk, or with false if it does not fit. */
+  stored: (isStored: boolean) => void = () => {};
 
   constructor(backend: MemoryBackend) {
     this.backend = backend;
@@ -39,6 +39,8 @@ export class SimulatedPeers implements PeerNetwork {
   readonly #deferred: { readonly acknowledgment: Acknowledgment; readonly walToken: number }[] = [];
   /** Messages that wait for the next `flush`. */
   readonly #queued: Message[] = [];
+  /** Messages that wait for the main thread. */
+  readonly #arrived: Message[] = [];
   #peerIds: ReadonlySet<bigint> = new Set();
   #durableToken = -1;
   /** Null before the member starts listening and after it stops. */
@@ -92,7 +94,21 @@ export class SimulatedPeers implements PeerNetwork {
 
   #transmit(message: Message): void {
     const { member } = this.#process;
-    member.world.network.send(member, this.#wire.roundTrip(message));
+    if (this.handler !== null) member.world.network.send(member, this.#wire.roundTrip(message));
+  }
+
+  /** Called when a message arrives. Those that arrive while the main thread is busy are delivered together. */
+  receive(message: Message): void {
+    if (this.#arrived.push(message) === 1)
+      this.#process.main.run(0, () => this.handler?.receive(this.#arrived.splice(0)));
+  }
+
+  /** Called when a snapshot message and its file arrive. */
+  receiveSnapshot(message: SnapshotMessage, file: SimulatedFile): void {
+    this.handler?.receiveSnapshot(message, file).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === "ENOSPC") file.stored(false);
+      else this.#process.failed(error);
+    });
   }
 
   /** Nothing to do, because the simulated WAL calls `walSynced`. */
@@ -154,10 +170,8 @@ export class SimulatedPeers implements PeerNetwork {
     if (to === undefined) return;
     world.network.transmit(member, to, () => {
       const at = to.process;
-      const handler = at?.peers.handler ?? null;
-      if (at === null || handler === null) return;
-      at.main.run(0, () =>
-        handler.handleRequest(request, (response) =>
+      at?.main.run(0, () =>
+        at.peers.handler?.handleRequest(request, (response) =>
           world.network.transmit(to, member, () => main.run(0, () => end(response))),
         ),
       );

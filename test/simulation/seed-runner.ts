@@ -42,6 +42,8 @@ export const workerExited = "worker exited";
 
 /** Number of seeds sent to a worker at a time. */
 const chunkSize = 10;
+/** A run has no hot spots, so inlining costs more time for compiling than it saves. */
+const execArgv = [...process.execArgv, "--no-turbo-inlining", "--min-semi-space-size=32"];
 
 class SeedRunner {
   readonly #run: SeedRun;
@@ -81,7 +83,7 @@ class SeedRunner {
   #startWorker(): void {
     const file = this.#run.workerFile ?? fileURLToPath(new URL("seed-worker.js", import.meta.url));
     const args = this.#run.countsBranches === true ? ["--count-branches"] : [];
-    const worker = fork(file, args, { stdio: ["ignore", "inherit", "inherit", "ipc"] });
+    const worker = fork(file, args, { execArgv, stdio: ["ignore", "inherit", "inherit", "ipc"] });
     this.#workers.add(worker);
     let expected: number[] = [];
     let results = 0;

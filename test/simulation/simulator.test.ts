@@ -7,7 +7,6 @@ import { test } from "node:test";
 import type { Acknowledgment } from "../../src/raft/index.js";
 import { durabilityViolation } from "./message-durability.js";
 import { healthyNetwork } from "./network.js";
-import { RequireLeaderChecker } from "./require-leader.js";
 import { leader, type Fault, type Operation, type Scenario } from "./scenario.js";
 import { World, type Outcome } from "./world.js";
 
@@ -88,23 +87,6 @@ test("acknowledged entries need not be durable if a later leader's have durably 
     null,
     null,
   ]);
-});
-
-test("a stream may outlast its member's leaderless ticks if it was accepted between two of them", () => {
-  const world = worldWith({});
-  const core = { leader: 0n, clusterVersion: "3.7.0" };
-  let endedCount = 0;
-  const checker = new RequireLeaderChecker(world.members[0]!, core, (callId) => {
-    endedCount++;
-    checker.ended(callId);
-  });
-  for (let i = 0; i < 20; i++) checker.tick();
-  core.leader = 2n;
-  assert.equal(checker.admissionError(true), null);
-  checker.opened(1);
-  core.leader = 0n;
-  for (let i = 0; i < 30; i++) checker.tick();
-  assert.equal(endedCount, 1);
 });
 
 test("a client may wait out each proposal that an overloaded leader drops", async () => {

@@ -5,20 +5,22 @@
 import { CallKind } from "../../src/platform/native/index.js";
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
 import type { SimulatedMember } from "./member.js";
-import type { ServerCall, ServerStream } from "./member-calls.js";
+import type { ServerCall } from "./edge.js";
 import type { MemberProcess } from "./process.js";
 import type { World } from "./world.js";
 
 /** Mean one-way delay between a client and a member. */
 const oneWayMs = 0.3;
-const nothing = new Uint8Array(0);
 
 /** The outcome of a unary call: a reply, or none. `rejected` means that the call was certainly not executed. */
 type CallOutcome = { readonly reply: Reply } | { readonly reply: null; readonly rejected: boolean };
 
-export interface UnaryCall extends Pick<ServerCall, "kind" | "field" | "message"> {
+export interface UnaryCall extends Pick<ServerCall, "rpc" | "needsLeader" | "token"> {
+  readonly message: Uint8Array;
   readonly timeoutMs: number;
-  /** Called when the reply leaves the member. */
+  /** Whether the client cancels the call at its timeout. Otherwise the member must still respond, and correctly. */
+  readonly cancels?: boolean;
+  /** Called when the reply leaves the member. `index` is that of the call's committed entry, or 0. */
   readonly onReplySent?: (reply: Reply, index: number) => void;
 }
 
@@ -27,7 +29,7 @@ export function callUnary(
   world: World,
   member: SimulatedMember,
   call: UnaryCall,
-  done: (a: CallOutcome) => void,
+  done: (outcome: CallOutcome) => void,
 ): void {
   const { timeline, netRandom } = world;
   let isOver = false;
@@ -36,23 +38,19 @@ export function callUnary(
     isOver = true;
     done(outcome);
   };
-  const sent: ServerCall = {
-    kind: call.kind,
-    field: call.field,
-    message: call.message,
-    method: 0,
-    index: 0,
-    onReply: (reply) => {
-      if (reply !== null) call.onReplySent?.(reply, sent.index);
-      timeline.after(netRandom.around(oneWayMs), () => end(reply === null ? { reply, rejected: false } : { reply }));
-    },
+  const onEnd: ServerCall["onEnd"] = (reply, index) => {
+    if (reply !== null) call.onReplySent?.(reply, index);
+    timeline.after(netRandom.around(oneWayMs), () => end(reply === null ? { reply, rejected: false } : { reply }));
   };
   timeline.after(netRandom.around(oneWayMs), () => {
-    const { process } = member;
-    if (process === null) end({ reply: null, rejected: true });
-    else process.calls.call(sent);
+    if (!member.isListening) return end({ reply: null, rejected: true });
+    const { edge } = member.process!;
+    const callId = edge.start({ ...call, onEnd });
+    timeline.after(call.timeoutMs, () => {
+      if (call.cancels === true) edge.send(callId, CallKind.Cancel);
+      end({ reply: null, rejected: false });
+    });
   });
-  timeline.after(call.timeoutMs, () => end({ reply: null, rejected: false }));
 }
 
 interface StreamHandlers {
@@ -62,7 +60,7 @@ interface StreamHandlers {
 }
 
 interface StreamOptions {
-  readonly kind: ServerStream["kind"];
+  readonly rpc: ServerCall["rpc"];
   /** Whether the client sends `hasleader`. */
   readonly needsLeader?: boolean;
   /** Returns the time that the client currently takes to process each message. */
@@ -73,7 +71,7 @@ interface StreamOptions {
 export class StreamCall {
   readonly #world: World;
   readonly #handlers: StreamHandlers;
-  readonly #kind: ServerStream["kind"];
+  readonly #rpc: ServerCall["rpc"];
   readonly #needsLeader: boolean;
   readonly #readMs: () => number;
   /** Events that have arrived but have not been processed yet, in order. */
@@ -88,11 +86,11 @@ export class StreamCall {
   constructor(
     world: World,
     member: SimulatedMember,
-    { kind, needsLeader = false, readMs = () => 0 }: StreamOptions,
+    { rpc, needsLeader = false, readMs = () => 0 }: StreamOptions,
     handlers: StreamHandlers,
   ) {
     this.#world = world;
-    this.#kind = kind;
+    this.#rpc = rpc;
     this.#needsLeader = needsLeader;
     this.#handlers = handlers;
     this.#readMs = readMs;
@@ -100,34 +98,34 @@ export class StreamCall {
   }
 
   send(message: Uint8Array): void {
-    this.#toMember(() => this.#process?.calls.streamRecord(this.#callId, CallKind.Message, message));
+    this.#toMember(() => this.#process?.edge.send(this.#callId, CallKind.Message, message));
   }
 
   /** Cancels the stream from the client side. */
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
-    this.#toMember(() => this.#process?.calls.streamRecord(this.#callId, CallKind.Cancel, nothing));
+    this.#toMember(() => this.#process?.edge.send(this.#callId, CallKind.Cancel));
   }
 
   #open(member: SimulatedMember): void {
     const { process } = member;
-    if (process === null) {
+    if (process === null || !member.isListening) {
       this.#toClient(() => this.#end(null));
       return;
     }
     this.#process = process;
-    this.#callId = process.calls.openStream({
-      kind: this.#kind,
+    this.#callId = process.edge.start({
+      rpc: this.#rpc,
       needsLeader: this.#needsLeader,
-      message: (bytes, wantsAck) => this.#toClient(() => this.#received(bytes, wantsAck)),
-      ended: (reply) => this.#toClient(() => this.#end(reply)),
+      onMessage: (bytes, wantsAck) => this.#toClient(() => this.#received(bytes, wantsAck)),
+      onEnd: (reply) => this.#toClient(() => this.#end(reply)),
     });
   }
 
   #received(bytes: Uint8Array, wantsAck: boolean): void {
     if (this.#closed) return;
-    if (wantsAck) this.#toMember(() => this.#process?.calls.streamRecord(this.#callId, CallKind.Writable, nothing));
+    if (wantsAck) this.#toMember(() => this.#process?.edge.send(this.#callId, CallKind.Writable));
     this.#handlers.message(bytes);
   }
 

@@ -3,7 +3,7 @@
  * needs confirmation from all members.
  */
 import { GrpcCode } from "../../src/proto/errors/index.js";
-import { encodeTenantChangeRequest } from "../../src/proto/index.js";
+import { encodeTenantChangeRequest, tenantsRpc } from "../../src/proto/index.js";
 import { memberFor } from "./lease-clients.js";
 import type { TenantCall } from "./scenario.js";
 import { callUnary } from "./streams.js";
@@ -27,7 +27,7 @@ function change(world: World, call: TenantCall, triesLeft: number): void {
   if (at === null) return retry();
   const setting = perSecond > 0 ? { rate: { prefix, perSecond } } : { quota: { prefix, keys, bytes } };
   const message = encodeTenantChangeRequest({ setting, remove });
-  callUnary(world, at, { kind: "tenants", field: 0, message, timeoutMs }, ({ reply }) => {
+  callUnary(world, at, { rpc: tenantsRpc.Change, message, timeoutMs }, ({ reply }) => {
     if (reply?.code === GrpcCode.OK)
       world.faultCounts.note(remove ? "setting for tenants removed" : "setting for tenants made");
     else if (reply?.code !== GrpcCode.NotFound) retry();

@@ -130,6 +130,10 @@ export class Thread {
     this.#timeline.after(delayMs, () => this.#runTask(run));
   }
 
+  runAt(timeMs: number, run: () => void): void {
+    this.#timeline.at(timeMs, () => this.#runTask(run));
+  }
+
   /** Creates a timer that fires on this thread. `clock.rate` is the speed of the clock that measures its delays. */
   createTimer(callback: () => void, clock: { readonly rate: number }): LoopTimer {
     let generation = 0;

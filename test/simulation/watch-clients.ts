@@ -9,6 +9,7 @@ import {
   type Event,
   type WatchRequestInit,
   type WatchResponse,
+  watchRpc,
 } from "../../src/proto/index.js";
 import { isNoLeader } from "./calls.js";
 import { memberFor } from "./lease-clients.js";
@@ -119,7 +120,7 @@ class WatchClient {
     const stream = new StreamCall(
       this.#world,
       at,
-      { kind: "watch", needsLeader: this.#spec.needsLeader === true, readMs },
+      { rpc: watchRpc.Watch, needsLeader: this.#spec.needsLeader === true, readMs },
       {
         message: (bytes) => {
           if (this.#stream === stream) this.#received(decodeWatchResponse(bytes), at.name);

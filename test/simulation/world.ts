@@ -85,6 +85,7 @@ export class World {
   installs = 0;
   #failure: SimulationFailure | null = null;
   #undecided = 0;
+  #hasWritten = false;
   /** Number of forwarded proposals that a leader has dropped as overloaded since the faults healed. */
   #droppedProposals = 0;
 
@@ -256,7 +257,7 @@ export class World {
         if (stoppedOnCorruption) return `${name} corrupt`;
         if (process === null || !up) return `${name} down`;
         const { term, commitIndex, leader } = process.core!;
-        const open = `${process.openCalls} calls open`;
+        const open = `${process.edge.openCalls} calls open`;
         return `${name} term ${term} leader ${this.memberOf(leader)?.name ?? "none"} commit ${commitIndex} applied ${process.appliedIndex} ${open}`;
       })
       .join("; ");
@@ -290,7 +291,7 @@ export class World {
    */
   async #finishRequests(): Promise<void> {
     const done = (): boolean =>
-      this.clients.done && this.members.every(({ process }) => process === null || process.openCalls === 0);
+      this.clients.done && this.members.every(({ process }) => process === null || process.edge.openCalls === 0);
     const timeouts = (): number => Math.min(this.#droppedProposals, this.scenario.operations.length);
     await this.#expect("liveness: requests finish", finishMs, done, () => timeouts() * requestTimeoutMs(this.config));
   }
@@ -299,9 +300,11 @@ export class World {
     const missing = new Set(this.members);
     this.members.forEach((member, i) => this.#writeAt(i, 0, () => missing.delete(member)));
     // A membership change that is still in flight may yet remove a member.
-    const isMissing = (member: SimulatedMember): boolean => missing.has(member) && this.#isActive(member);
+    const isMissing = (member: SimulatedMember): boolean =>
+      missing.has(member) && this.#isActive(member) && !member.rejectsWrites;
     const withinMs = writeMs + this.#backlog() * (lmdbBackendDefaults.batchIntervalMs + healthyDisk.flushMs);
     await this.#expect("liveness: a new write succeeds", withinMs, () => !this.members.some(isMissing));
+    this.#hasWritten = true;
   }
 
   /**
@@ -321,7 +324,7 @@ export class World {
     const fields = { atMs: 0, client: -1, keys: [`final-${member}`], timeoutMs: 8000, needsLeader: member % 2 === 1 };
     this.clients.perform({ ...fields, member, kind: "put", value }, (success) => {
       if (success) done();
-      else this.timeline.after(50, () => this.#writeAt(member, attempt + 1, done));
+      else if (!this.#hasWritten) this.timeline.after(200, () => this.#writeAt(member, attempt + 1, done));
     });
   }
 
@@ -446,6 +449,7 @@ function configOf(scenario: Scenario): Config {
     ["snapshot-catchup-entries", scenario.catchupEntries],
     ["auto-compaction-mode", scenario.autoCompaction?.[0] ?? "periodic"],
     ["auto-compaction-retention", scenario.autoCompaction?.[1] ?? "0"],
+    ["watch-progress-notify-interval", scenario.watchProgressMs],
     ["feature-gates", scenario.leaseCheckpointMs === undefined ? "" : "LeaseCheckpoint=true"],
   ];
   return makeConfig(new Map(given));

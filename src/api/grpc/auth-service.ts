@@ -133,12 +133,12 @@ export class AuthService implements AuthListener {
       this.#logger.warn("invalid authentication was requested", { user, error: ErrAuthFailed.message });
       throw new ErrAuthFailed();
     }
-    const sinceMs = performance.now();
+    const sinceMs = this.#server.clock.nowMs();
     this.#logins.set(callId, { user, password, revision, sinceMs });
     // No event arrives if the proposal fails, so expire the entry after a timeout.
-    setTimeout(() => {
+    this.#server.clock.after(this.#loginMsMax, () => {
       if (this.#logins.get(callId)?.sinceMs === sinceMs) this.#logins.delete(callId);
-    }, this.#loginMsMax).unref();
+    });
     const message = encodeInternalAuthenticateRequest({ name: user, simpleToken: this.#tokens.newPrefix() });
     this.#propose(RequestField.Authenticate, message, callId, anonymousCaller);
   }

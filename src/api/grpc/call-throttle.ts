@@ -41,8 +41,8 @@ export class CallThrottle implements Throttle {
     this.#held = held;
     this.#limits = new RateLimits(requestRates(server.config), {
       counter,
-      now: () => performance.now(),
-      after: (milliseconds, run) => void setTimeout(run, milliseconds).unref(),
+      now: server.clock.nowMs,
+      after: server.clock.after,
       onSlotDue: ({ due, refused }) => {
         this.#reject(refused);
         resume(due);

@@ -7,7 +7,7 @@ import { ErrNotCapable, ErrTooManyRequests, type EtcdError } from "../../proto/e
 import { Registry } from "../../platform/metrics/index.js";
 import { CallKind } from "../../platform/native/index.js";
 import { encodeDeleteRangeRequest, encodePutRequest, encodeTxnRequest } from "../../proto/index.js";
-import type { EtcdServer } from "../../server/index.js";
+import { systemClock, type EtcdServer } from "../../server/index.js";
 import { RequestLog } from "../request-stats.js";
 import { callRecord } from "./call-record.test-support.js";
 import { Dispatcher } from "./dispatcher.js";
@@ -81,6 +81,7 @@ class Harness {
       // The fake has only the parts of the server that these calls use.
       {
         core: this.core,
+        clock: systemClock,
         replies,
         defragmentations: { subscribe: () => {} },
         config,

@@ -114,7 +114,7 @@ export class Dispatcher {
     });
     this.#handedOver = handedOver;
     const load = server.config.loadAccounting
-      ? new LoadAccounts({ identities, leases: core.leases, nowMs: () => performance.now() })
+      ? new LoadAccounts({ identities, leases: core.leases, nowMs: server.clock.nowMs })
       : null;
     this.#load = load;
     this.#router = new Router({
@@ -137,7 +137,7 @@ export class Dispatcher {
     for (let i = 0; i < batchesPerWakeMax; i++) if (!this.#dispatchBatch()) return;
     if (this.#isWakeScheduled) return;
     this.#isWakeScheduled = true;
-    setImmediate(() => {
+    this.#server.clock.defer(() => {
       this.#isWakeScheduled = false;
       this.wake();
     });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { decodeHealthCheckResponse, encodeHealthCheckRequest } from "../../proto/index.js";
-import { Defragmentations, type Replies } from "../../server/index.js";
+import { Defragmentations, systemClock, type Replies } from "../../server/index.js";
 import { HealthService } from "./health.js";
 
 const [serving, notServing, unknown] = [1, 2, 3];
@@ -32,7 +32,7 @@ class Harness {
     const replies = { respond: recordStatus, message, flush: () => {} } as unknown as Replies;
     this.#defragmentations = new Defragmentations(replies);
     this.service = new HealthService(
-      { replies, defragmentations: this.#defragmentations },
+      { clock: systemClock, replies, defragmentations: this.#defragmentations },
       { stopsOnDefragment, logger: silentLogger },
     );
   }

@@ -16,7 +16,7 @@ import {
   validate,
 } from "../../proto/index.js";
 import { unmarshalMessageError, unmarshalRequestError } from "../../proto/errors/index.js";
-import type { Defragmentations, DefragmentListener, Replies } from "../../server/index.js";
+import type { Defragmentations, DefragmentListener, MemberClock, Replies } from "../../server/index.js";
 
 /** Values of ServingStatus. `none` is never sent. */
 const status = { none: 0, serving: 1, notServing: 2, serviceUnknown: 3 } as const;
@@ -41,11 +41,13 @@ interface Watch {
 
 /** The parts of the member that the health service needs. */
 interface HealthOwner {
+  readonly clock: MemberClock;
   readonly replies: Replies;
   readonly defragmentations: Defragmentations;
 }
 
 export class HealthService implements DefragmentListener {
+  readonly #clock: MemberClock;
   readonly #replies: Replies;
   readonly #options: HealthOptions;
   readonly #watches = new Map<number, Watch>();
@@ -54,7 +56,8 @@ export class HealthService implements DefragmentListener {
   #status: number = status.serving;
   readonly #reasons = new Set<string>();
 
-  constructor({ replies, defragmentations }: HealthOwner, options: HealthOptions) {
+  constructor({ clock, replies, defragmentations }: HealthOwner, options: HealthOptions) {
+    this.#clock = clock;
     this.#replies = replies;
     defragmentations.subscribe(this);
     this.#options = options;
@@ -129,7 +132,7 @@ export class HealthService implements DefragmentListener {
       else this.#sendStatus(...next.value);
     }
     this.#replies.flush();
-    if (this.#toNotify !== null) setImmediate(() => this.#notifyBatch());
+    if (this.#toNotify !== null) this.#clock.defer(() => this.#notifyBatch());
   }
 
   #sendStatus(callId: number, watch: Watch): void {

@@ -8,7 +8,7 @@
  * Thread: main.
  */
 import { gatewayCallBit, type CallBatchReader } from "../../platform/native/index.js";
-import { requestTimeoutMs, type EtcdServer } from "../../server/index.js";
+import { requestTimeoutMs, type CancelTimer, type EtcdServer } from "../../server/index.js";
 import { isServedWhileWithdrawn } from "./admission.js";
 import type { Router } from "./router.js";
 
@@ -34,7 +34,7 @@ export class Redirector {
   readonly #edge: Edge;
   readonly #router: Pick<Router, "endWatches" | "setWithdrawn">;
   #delayMs = 0;
-  #endWatchesTimer: NodeJS.Timeout | null = null;
+  #stopEndingWatches: CancelTimer | null = null;
 
   constructor(server: EtcdServer, edge: Edge, router: Pick<Router, "endWatches" | "setWithdrawn">) {
     this.#server = server;
@@ -52,8 +52,8 @@ export class Redirector {
     // A client that checks health fails all of its calls if its only endpoint is not serving.
     this.#router.setWithdrawn(state === "stale" || state === "drained");
     if (state === "stale") return this.#keepEndingWatches();
-    if (this.#endWatchesTimer !== null) clearInterval(this.#endWatchesTimer);
-    this.#endWatchesTimer = null;
+    this.#stopEndingWatches?.();
+    this.#stopEndingWatches = null;
   }
 
   /** Must be called for each new call, before anything responds to it. */
@@ -67,9 +67,9 @@ export class Redirector {
    * could miss a compacted revision if it had no watch open when the member catches up.
    */
   #keepEndingWatches(): void {
-    if (this.#endWatchesTimer !== null) return;
+    if (this.#stopEndingWatches !== null) return;
     const end = (): void => this.#router.endWatches();
-    this.#endWatchesTimer = setInterval(end, requestTimeoutMs(this.#server.config)).unref();
+    this.#stopEndingWatches = this.#server.clock.every(requestTimeoutMs(this.#server.config), end);
     end();
   }
 }

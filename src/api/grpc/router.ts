@@ -149,7 +149,7 @@ export class Router {
       electionTimeoutMs: server.config.electionTimeout,
       hasLeader: () => server.core.leader !== 0n,
       end: (callId, method) => this.failStream(callId, method, new ErrNoLeader()),
-      after: (milliseconds, run) => void setTimeout(run, milliseconds).unref(),
+      after: server.clock.after,
     });
     const table: Readonly<Record<Exclude<ServedPath, HandedOverPath>, Handler>> = {
       "/etcdserverpb.KV/Range": (throttle) => this.#kv.range(throttle),
@@ -270,7 +270,7 @@ export class Router {
    * continue, because clients do not repeat those calls by themselves.
    */
   endWatches(): void {
-    const { core, replies, config } = this.#server;
+    const { core, replies, config, clock } = this.#server;
     const watches = [...this.#streams].filter(
       ([, { method, flags }]) => method === watchMethod && (flags & CallFlag.Waiter) === 0,
     );
@@ -283,7 +283,7 @@ export class Router {
       for (const [callId, stream] of watches)
         if (this.#streams.get(callId) === stream) this.failStream(callId, watchMethod, new ErrWithdrawn());
     };
-    setTimeout(failRemaining, config.electionTimeout).unref();
+    clock.after(config.electionTimeout, failRemaining);
   }
 
   /** Fails a stream. Its owner sees this as a client cancellation. */

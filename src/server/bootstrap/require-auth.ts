@@ -5,8 +5,6 @@
  * Thread: main, at startup.
  */
 import { readFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
-import type { Passwords } from "../../jobs/index.js";
 import {
   encodeAuthRoleAddRequest,
   encodeAuthUserAddRequest,
@@ -14,7 +12,7 @@ import {
   RequestField,
 } from "../../proto/index.js";
 import { passwordBytesMax } from "../../state/auth/index.js";
-import type { MemberCore } from "../member/member-core.js";
+import type { EtcdServer } from "../member/etcd-server.js";
 import { BootstrapError } from "./bootstrap.js";
 
 const root = "root";
@@ -38,7 +36,7 @@ export function readRootPassword(path: string): string {
  * Resolves once authentication is enabled. All members may do this concurrently: a step that has already been taken is
  * rejected when it is applied, so an existing user root keeps its password.
  */
-export async function requireAuth(core: MemberCore, passwords: Passwords, password: string): Promise<void> {
+export async function requireAuth({ core, passwords, clock }: EtcdServer, password: string): Promise<void> {
   const { requests } = core;
   // A quarantined member never becomes ready and serves no keys, but must report its state.
   await Promise.race([core.ready, core.diverged]);
@@ -47,9 +45,10 @@ export async function requireAuth(core: MemberCore, passwords: Passwords, passwo
   await core.capable;
   if (requests.callers.isAuthOn) return;
   const hashedPassword = Buffer.from(await passwords.hash(password)).toString("base64");
-  for (let proposedMs = -Infinity; !requests.callers.isAuthOn; await sleep(pollMs)) {
-    if (performance.now() - proposedMs < retryMs) continue;
-    proposedMs = performance.now();
+  const pause = (): Promise<void> => new Promise((resolve) => void clock.after(pollMs, resolve));
+  for (let proposedMs = -Infinity; !requests.callers.isAuthOn; await pause()) {
+    if (clock.nowMs() - proposedMs < retryMs) continue;
+    proposedMs = clock.nowMs();
     requests.enqueueInternal(RequestField.AuthUserAdd, encodeAuthUserAddRequest({ name: root, hashedPassword }));
     requests.enqueueInternal(RequestField.AuthRoleAdd, encodeAuthRoleAddRequest({ name: root }));
     requests.enqueueInternal(

@@ -6,9 +6,7 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { InstallMark } from "../../apply/index.js";
-import { hasFeature } from "../../platform/config/index.js";
 import type { JobPool } from "../../jobs/index.js";
-import { minimumTtl } from "../../state/lease/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import { beginCheck, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
@@ -38,10 +36,12 @@ import {
   writePairId,
   type HeldDataDir,
 } from "../disk/data-dir.js";
+import { systemClock } from "../member/clock.js";
+import { applySettings, ThreadWorker } from "../requests/apply-worker.js";
 import type { ServerDependencies } from "../member/server-dependencies.js";
 
 /** Callbacks through which the WAL and the apply thread notify the server. */
-interface StorageHooks {
+export interface StorageHooks {
   durable(token: number): void;
   progress(): void;
   leases(view: DataView, start: number): void;
@@ -263,31 +263,19 @@ function startApply(
 ): Promise<{ client: ApplyClient; ready: ApplyReady }> {
   return ApplyClient.start(
     {
+      ...applySettings(config),
       backendPath: paths.dbPath,
       overlayBytesMax: Math.min(shares.overlayBytesMax, lmdbBackendDefaults.overlayBytesMax),
       memberId,
       clusterId,
       methods,
-      quotaBackendBytes: config.quotaBackendBytes,
-      backendBatchLimit: config.backendBatchLimit,
       backendCompression: config.backendCompression,
       backendCheckIntervalMs: config.backendCheckInterval,
-      containGrowth: config.containGrowth,
-      backendBatchIntervalMs: config.backendBatchInterval,
       snapshotDir: paths.snapDir,
       ...(mark === undefined ? {} : { mark }),
       bootstrapDefragBytes: config.bootstrapDefragThresholdMegabytes * 2 ** 20,
-      maxLearners: config.maxLearners,
       alarmBoard,
-      leaseTtlMin: minimumTtl(config),
-      leaseCheckpointPersist: hasFeature(config, "LeaseCheckpointPersist"),
-      warningApplyDurationMs: config.warningApplyDuration,
-      compactionBatchLimit: config.compactionBatchLimit,
-      compactionSleepMs: config.compactionSleepInterval,
-      maxRequestBytes: config.maxRequestBytes,
-      watchProgressNotifyIntervalMs: config.watchProgressNotifyInterval,
       mainTimeOrigin: performance.timeOrigin,
-      logLevel: config.logLevel,
       samplesHeap: config.enablePprof,
       verifies,
     },
@@ -297,8 +285,7 @@ function startApply(
       event: hooks.event,
       fatal: (message, stack) => fatal("apply failed", { error: message, stack }),
     },
-    logger,
-    jobs,
+    { worker: new ThreadWorker(jobs), clock: systemClock, logger },
   );
 }
 

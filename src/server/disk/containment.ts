@@ -4,8 +4,6 @@
  *
  * Thread: main.
  */
-import { readFileSync } from "node:fs";
-import { rm, writeFile } from "node:fs/promises";
 import { bytesOfLatin1, containedFileFactor, isSpecific, type Restriction } from "../../apply/index.js";
 import { hasPrefix, quoteBytes, type Logger } from "../../platform/base/index.js";
 import type { Registry, Value } from "../../platform/metrics/index.js";
@@ -15,6 +13,7 @@ import type { ApplyClient } from "../requests/apply-client.js";
 import { diskShareMin, nextContainment, warningShare, type ContainmentState } from "./containment-policy.js";
 import type { DiskSpace } from "./disk-space.js";
 import { isKubernetesDeletion } from "./kubernetes-deletion.js";
+import type { StateFiles } from "./state-files.js";
 
 /** Between ticks, the state is updated whenever this member's clients have sent this share of the quota. */
 const updateShare = 0.005;
@@ -23,6 +22,7 @@ interface ContainmentOptions {
   readonly quotaBytes: number;
   /** The file that keeps the restriction across a restart, after which the recent growth is unknown. */
   readonly path: string;
+  readonly files: StateFiles;
   readonly apply: Pick<ApplyClient, "progress" | "sizes">;
   readonly disk: Pick<DiskSpace, "freeBytes">;
   readonly registry: Registry;
@@ -44,9 +44,9 @@ export class Containment {
   #isUpdating = false;
 
   constructor(options: ContainmentOptions) {
-    const { registry, path } = options;
+    const { registry } = options;
     this.#options = options;
-    this.#state = readState(path);
+    this.#state = readState(options);
     this.#rejected = registry.counter("etcd_contained_requests_total");
     const contained = registry.gaugeVector("etcd_contained_prefix");
     const growing = registry.gaugeVector("etcd_growing_prefix");
@@ -122,11 +122,11 @@ export class Containment {
   }
 
   async #save(): Promise<void> {
-    const { path, logger } = this.#options;
+    const { path, files, logger } = this.#options;
     const restriction = restrictionOf(this.#state);
     try {
-      if (restriction === null) await rm(path, { force: true });
-      else await writeFile(path, JSON.stringify(restriction), { mode: 0o600 });
+      if (restriction === null) await files.remove(path);
+      else await files.write(path, JSON.stringify(restriction));
     } catch (error) {
       logger.warn("failed to save the restricted prefix", { path, error: (error as Error).message });
     }
@@ -143,9 +143,9 @@ function putsUnder(request: PutFields | TxnRequest, prefix: Uint8Array): boolean
 }
 
 /** Without a valid file, the responsible prefix is determined again. */
-function readState(path: string): ContainmentState {
+function readState({ path, files }: ContainmentOptions): ContainmentState {
   try {
-    const { prefix, revision } = JSON.parse(readFileSync(path, "utf8")) as Restriction;
+    const { prefix, revision } = JSON.parse(files.read(path).toString()) as Restriction;
     const isValid = typeof prefix === "string" && isSpecific(prefix) && revision > 0;
     return isValid
       ? { name: "restricted", restriction: { prefix, revision }, hasRoomForDeletions: false }

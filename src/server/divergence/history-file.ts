@@ -9,16 +9,16 @@
  *
  * Thread: main.
  */
-import { readFileSync } from "node:fs";
-import { rename, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../../backup/index.js";
-import { keepOwner, syncDirectory, type EntryBatch, type Logger } from "../../platform/base/index.js";
+import { keepOwner, type EntryBatch, type Logger } from "../../platform/base/index.js";
 import { decodeLogMetadata, type ReplayedLog } from "../bootstrap/bootstrap.js";
+import { systemFiles, type StateFiles } from "../disk/state-files.js";
 
 interface HistoryFileOptions {
   readonly path: string;
+  readonly files?: StateFiles;
   /** Identifies the WAL. A file that was written for a different WAL describes a different Raft log and is ignored. */
   readonly walMetadata: Uint8Array;
   readonly logger: Logger;
@@ -36,6 +36,7 @@ export class HistoryFile {
   /** The revision at which this data directory was restored from a snapshot file, if it was. */
   restoredRevision: number | undefined;
   readonly #path: string;
+  readonly #files: StateFiles;
   readonly #wal: string;
   readonly #logger: Logger;
   #lineage = new Lineage();
@@ -46,8 +47,9 @@ export class HistoryFile {
   /** Resolves when the last queued write has finished. Serializes the writes. */
   #saved: Promise<void> = Promise.resolve();
 
-  constructor({ path, walMetadata, logger }: HistoryFileOptions) {
+  constructor({ path, files = systemFiles, walMetadata, logger }: HistoryFileOptions) {
     this.#path = path;
+    this.#files = files;
     this.#wal = Buffer.from(walMetadata).toString("hex");
     this.#logger = logger;
   }
@@ -108,7 +110,7 @@ export class HistoryFile {
   #read(): Content | null {
     try {
       // The cast is safe: a valid checksum shows that `#write` wrote the file.
-      const content = decodeCheckedJson(readFileSync(this.#path)) as Content | null;
+      const content = decodeCheckedJson(this.#files.read(this.#path)) as Content | null;
       if (content === null) throw new Error("the file is corrupt");
       return content;
     } catch (error) {
@@ -151,8 +153,6 @@ export class HistoryFile {
   async #write(): Promise<void> {
     const { segments, identity, restoredRevision } = this;
     const content: Content = { wal: this.#wal, segments, identity, restoredRevision };
-    await writeFile(`${this.#path}.tmp`, encodeCheckedJson(content), { mode: 0o600, flush: true });
-    await rename(`${this.#path}.tmp`, this.#path);
-    await syncDirectory(dirname(this.#path));
+    await this.#files.write(this.#path, encodeCheckedJson(content));
   }
 }

@@ -8,13 +8,14 @@
  */
 import { defaultQuotaBytes, type DatabaseSizes } from "../../apply/index.js";
 import type { MaintenanceReport, PeerNetwork, PeerRpcResponse } from "../../peer/index.js";
-import { bytesText, durationText, type Logger } from "../../platform/base/index.js";
+import { bytesText, durationText, type Logger, type Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import { freeBytesForRebuild, volumeSpaceAsync, type BackendSizes } from "../../storage/backend/index.js";
+import { freeBytesForRebuild, type BackendSizes, type VolumeSpace } from "../../storage/backend/index.js";
 import type { DiskSpace } from "../disk/disk-space.js";
+import type { CancelTimer, MemberClock } from "../member/clock.js";
 import type { MemberCore } from "../member/member-core.js";
 import type { ApplyClient } from "../requests/apply-client.js";
 import type { Defragmentations } from "./defragmentations.js";
@@ -49,6 +50,9 @@ interface AutoMaintenanceOptions {
   readonly defragmentations: Defragmentations;
   readonly disk: Pick<DiskSpace, "onPoll">;
   readonly network: Pick<PeerNetwork, "sendRequest" | "activeSince">;
+  readonly volumeSpace: () => Promise<VolumeSpace>;
+  readonly clock: MemberClock;
+  readonly prng: Prng;
   readonly registry: Registry;
   readonly logger: Logger;
 }
@@ -57,7 +61,7 @@ export class AutoMaintenance {
   readonly #options: AutoMaintenanceOptions;
   /** Null without --auto-maintenance. */
   readonly #metrics: MaintenanceMetrics | null;
-  #timer: NodeJS.Timeout | undefined;
+  #cancelCheck: CancelTimer | undefined;
   #isStopped = false;
   #isDiskLow = false;
   #isDue = false;
@@ -85,7 +89,7 @@ export class AutoMaintenance {
 
   stop(): void {
     this.#isStopped = true;
-    clearTimeout(this.#timer);
+    this.#cancelCheck?.();
   }
 
   /** Returns this member's state, for its own decisions and those of its peers. */
@@ -107,6 +111,10 @@ export class AutoMaintenance {
     };
   }
 
+  get #nowMs(): number {
+    return this.#options.clock.nowMs();
+  }
+
   get #quotaBytes(): number {
     return this.#options.config.quotaBackendBytes || defaultQuotaBytes;
   }
@@ -126,7 +134,8 @@ export class AutoMaintenance {
           this.#schedule();
         });
     };
-    this.#timer = setTimeout(run, checkIntervalMs * (1 + Math.random() / 2));
+    const { clock, prng } = this.#options;
+    this.#cancelCheck = clock.after(checkIntervalMs + prng.below(checkIntervalMs / 2), run);
   }
 
   async #check(): Promise<Decision> {
@@ -140,7 +149,7 @@ export class AutoMaintenance {
       quotaBytes: this.#quotaBytes,
       isDiskLow: this.#isDiskLow,
       hasNoSpaceAlarm,
-      sinceAttemptMs: performance.now() - this.#attemptMs,
+      sinceAttemptMs: this.#nowMs - this.#attemptMs,
       failures: this.#failures,
       regrowths: this.#regrowths,
     };
@@ -150,19 +159,19 @@ export class AutoMaintenance {
     const wasDue = this.#isDue;
     this.#isDue = isWanted && shortage === null;
     if (!sizes.isCompacting) this.#checkedCompaction = sizes.compactRevision;
-    const isRecent = this.#isDue === wasDue && performance.now() - this.#decidedMs < blockedIntervalMs;
+    const isRecent = this.#isDue === wasDue && this.#nowMs - this.#decidedMs < blockedIntervalMs;
     if (this.#blockedReason !== null && isRecent) return { kind: "blocked", reason: this.#blockedReason };
-    this.#decidedMs = performance.now();
+    this.#decidedMs = this.#nowMs;
     if (this.#isDefragmenting) return { kind: "wait" };
     if (this.#isDue) return this.#tryToDefragment(sizes, local);
     const { isServingLearner } = this.#options.core.cluster.view;
-    const mayDisarm = hasNoSpaceAlarm && !isServingLearner && performance.now() - this.#disarmMs >= disarmPauseMs;
+    const mayDisarm = hasNoSpaceAlarm && !isServingLearner && this.#nowMs - this.#disarmMs >= disarmPauseMs;
     const decision: Decision = mayDisarm ? await this.#tryToDisarm() : { kind: "wait" };
     return shortage ?? decision;
   }
 
   async #diskShortage({ inUseOnDisk }: BackendSizes): Promise<Decision | null> {
-    const { freeBytes, volumeBytes } = await volumeSpaceAsync(this.#options.config.dataDir);
+    const { freeBytes, volumeBytes } = await this.#options.volumeSpace();
     if (freeBytes >= freeBytesForRebuild(inUseOnDisk, volumeBytes)) return null;
     return { kind: "blocked", reason: "there is not enough free disk space for a copy of the database" };
   }
@@ -185,7 +194,7 @@ export class AutoMaintenance {
   async #defragment(before: DatabaseSizes, local: LocalState): Promise<void> {
     const { apply, defragmentations, logger } = this.#options;
     const pace = copyPaceFor(local);
-    const startMs = performance.now();
+    const startMs = this.#nowMs;
     this.#setBlocked(null);
     logger.info("starting automatic defragmentation", { ...sizeFields(before), pace });
     const failure = await defragmentations.runInternal(apply, pace);
@@ -195,7 +204,7 @@ export class AutoMaintenance {
     const error = failure ?? (isIneffective ? "less than half of the free space was reclaimed" : null);
     if (error === null) this.#defragmentedCompaction = before.compactRevision;
     this.#isDue = false;
-    this.#attemptMs = performance.now();
+    this.#attemptMs = this.#nowMs;
     this.#regrowths = regrowthsAfter(local);
     this.#failures = error === null ? 0 : this.#failures + 1;
     this.#metrics?.defragmented(error === null);
@@ -211,7 +220,7 @@ export class AutoMaintenance {
     const survey = await this.#survey((member) => scrapeStorageSize(member, config));
     const decision = decideDisarm(survey);
     if (decision.kind !== "proceed" || this.#isStopped) return decision;
-    this.#disarmMs = performance.now();
+    this.#disarmMs = this.#nowMs;
     for (const memberID of this.#noSpaceMemberIds) {
       logger.info("disarming NOSPACE alarm; every member is below its quota", { "member-id": memberIdText(memberID) });
       const request = encodeAlarmRequest({ action: AlarmAction.DEACTIVATE, memberID, alarm: AlarmType.NOSPACE });

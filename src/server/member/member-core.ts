@@ -1,7 +1,6 @@
 /**
  * The core of a member: wires its components together and feeds them ticks, WAL completions, apply thread events and
- * peer messages. Disk, apply thread, network, clock and randomness are injected, so that the real server (`EtcdServer`)
- * and the cluster simulation run the same code. Client requests go through `requests`.
+ * peer messages. Client requests go through `requests`.
  *
  * Thread: main. Has no I/O, timers or clock of its own.
  */
@@ -188,6 +187,10 @@ export class MemberCore implements RaftListener {
   /** Resolves once the cluster has a version. Calls received before then are rejected. */
   get capable(): Promise<void> {
     return this.#publisher.capable;
+  }
+  /** Resolves once calls may be dispatched. A diverged member accepts them only to report its state. */
+  get acceptsCalls(): Promise<unknown> {
+    return Promise.race([Promise.all([this.ready, this.capable]), this.diverged]);
   }
   /** Counters for metrics. */
   get counters(): MemberCounters {

@@ -56,7 +56,7 @@ export interface MemberDependencies {
   readonly alarmBoard?: Pick<AlarmBoard, "read"> | undefined;
   /** Free disk space. If omitted, the disk is never considered full. */
   readonly disk?: DiskSpace;
-  readonly shortage?: LowDiskMark;
+  readonly shortage?: Pick<LowDiskMark, "isSet">;
   /** If omitted, backups are disabled. */
   readonly backups?: Backups | undefined;
   readonly history?: Pick<HistoryFile, "add">;

@@ -1,9 +1,8 @@
-/** What the process provides to an `EtcdServer`. */
+/** What the process provides to `startServer`. */
 import type { Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
-/** The injected dependencies of `EtcdServer`. */
 export interface ServerDependencies {
   readonly config: Config;
   /** Paths of the edge's methods, by method index. */

@@ -20,7 +20,7 @@ import {
 import { copyOf, type EntryBatch } from "../../platform/base/index.js";
 import { InboxBuffer, mailboxPrefixBytes, type Mailbox } from "../../platform/native/index.js";
 
-interface Mailboxes {
+export interface Mailboxes {
   readonly toApply: Pick<Mailbox, "send" | "sendParts" | "wake">;
   readonly toMain: Pick<Mailbox, "receive" | "onWake">;
 }

@@ -6,7 +6,9 @@ import { appliedBefore } from "../../apply/index.js";
 import { AlarmBoard, EntryBatch, normalEntryTypes, silentLogger } from "../../platform/base/index.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { AlarmAction, AlarmType, encodeInternalRaftRequest } from "../../proto/index.js";
+import { systemClock } from "../member/clock.js";
 import { ApplyClient } from "./apply-client.js";
+import { ThreadWorker } from "./apply-worker.js";
 
 function sendEntries(client: ApplyClient, firstIndex: number, entries: readonly Uint8Array[]): void {
   let end = 0;
@@ -49,8 +51,11 @@ test("lease events are not held back while the main thread is busy", async (t) =
         process.exit(1);
       },
     },
-    silentLogger,
-    { rebuild: () => assert.fail("unexpected rebuild") },
+    {
+      worker: new ThreadWorker({ rebuild: () => assert.fail("unexpected rebuild") }),
+      clock: systemClock,
+      logger: silentLogger,
+    },
   );
   t.after(async () => {
     await client.stop();

@@ -4,34 +4,23 @@
  *
  * Thread: main.
  */
-import type { Worker } from "node:worker_threads";
 import type {
   ApplyInit,
   DatabaseSizes,
   Restriction,
   FromApply,
   ProfileResponse,
-  RebuildRequest,
   StateSample,
-  ToApplyWorker,
 } from "../../apply/index.js";
-import { acquireThread, bufferBytes, type Logger, type ProfileRequest } from "../../platform/base/index.js";
+import type { Logger, ProfileRequest } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
-import type { JobPool } from "../../jobs/index.js";
-import { Mailbox } from "../../platform/native/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import { StoreCorruptError, type CopyPace, type ReusableSpace } from "../../storage/backend/index.js";
 import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
+import type { CancelTimer, MemberClock } from "../member/clock.js";
+import type { ApplyWorker } from "./apply-worker.js";
 import { ApplyChannel, type ApplyChannelHooks } from "./apply-channel.js";
-
-/** Capacity of the mailbox to the apply thread. When it is full, the main thread applies backpressure. */
-const toApplyBytesMax = bufferBytes(64 << 20);
-/**
- * The mailbox from the apply thread has no effective limit, because lease events must be sent before the responses to
- * their entries. It cannot grow indefinitely: events come from entries, which this thread supplies.
- */
-const toMainBytesMax = 2 ** 32 - 1;
 
 /** The state that the apply thread reports once it is ready. */
 export type ApplyReady = Extract<FromApply, { type: "ready" }>;
@@ -66,13 +55,17 @@ interface ApplyHooks extends ApplyChannelHooks {
   fatal(message: string, stack: string, isCorruption?: boolean): void;
 }
 
+interface ApplyClientOptions {
+  readonly worker: ApplyWorker;
+  readonly clock: MemberClock;
+  readonly logger: Logger;
+}
+
 export class ApplyClient extends ApplyChannel implements MemberHashes {
-  readonly #worker: Worker;
-  readonly #toApply: Mailbox;
-  readonly #toMain: Mailbox;
+  readonly #worker: ApplyWorker;
   readonly #hooks: ApplyHooks;
   readonly #logger: Logger;
-  readonly #jobs: Pick<JobPool, "rebuild">;
+  readonly #clock: MemberClock;
   readonly #pendingMetrics = new Map<number, () => void>();
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
@@ -90,74 +83,54 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   #stopped: (() => void) | null = null;
   #ready: ((ready: ApplyReady) => void) | null = null;
 
-  private constructor(
-    init: Omit<ApplyInit, "toApply" | "toMain">,
-    hooks: ApplyHooks,
-    logger: Logger,
-    jobs: Pick<JobPool, "rebuild">,
-  ) {
-    const [toApply, toMain] = [new Mailbox(toApplyBytesMax), new Mailbox(toMainBytesMax)];
-    super({ toApply, toMain }, hooks);
+  private constructor(hooks: ApplyHooks, { worker, logger, clock }: ApplyClientOptions) {
+    super(worker, hooks);
+    this.#worker = worker;
     this.#hooks = hooks;
     this.#logger = logger;
-    this.#jobs = jobs;
-    this.#toApply = toApply;
-    this.#toMain = toMain;
-    const task: ApplyInit = {
-      ...init,
-      revisionCell: this.revisionCell,
-      toApply: this.#toApply.handle,
-      toMain: this.#toMain.handle,
-    };
-    const { worker, start } = acquireThread("apply/apply.worker.js", "apply");
-    this.#worker = worker;
-    this.#worker.on("message", (message: FromApply | RebuildRequest | ProfileResponse) => this.#onMessage(message));
-    this.#worker.on("error", (error: Error) => hooks.fatal(error.message, error.stack ?? ""));
-    this.#worker.on("exit", (code) => {
-      if (this.#stopped === null) hooks.fatal(`the apply thread exited with code ${code}`, "");
-    });
-    start(task);
+    this.#clock = clock;
   }
 
   /** Starts the worker; resolves once the backend is open. */
   static start(
     init: Omit<ApplyInit, "toApply" | "toMain">,
     hooks: ApplyHooks,
-    logger: Logger,
-    jobs: Pick<JobPool, "rebuild">,
+    options: ApplyClientOptions,
   ): Promise<{ client: ApplyClient; ready: ApplyReady }> {
     return new Promise((resolve, reject) => {
-      const client: ApplyClient = new ApplyClient(
-        init,
-        {
-          progress: () => hooks.progress(),
-          leases: (view, start) => hooks.leases(view, start),
-          event: (event) => hooks.event(event),
-          fatal: (message, stack, isCorruption) => {
-            if (client.#ready === null) hooks.fatal(message, stack);
-            else reject(isCorruption === true ? new StoreCorruptError(message) : new Error(message));
-          },
-        },
-        logger,
-        jobs,
-      );
+      const fatal: ApplyHooks["fatal"] = (message, stack, isCorruption) => {
+        if (client.#ready === null) hooks.fatal(message, stack);
+        else reject(isCorruption === true ? new StoreCorruptError(message) : new Error(message));
+      };
+      const client: ApplyClient = new ApplyClient({ ...hooks, fatal }, options);
       client.#ready = (ready) => {
         client.#ready = null;
         resolve({ client, ready });
       };
+      options.worker.start(
+        { ...init, revisionCell: client.revisionCell },
+        {
+          message: (message) => client.#onMessage(message),
+          failed: (error) => fatal(error.message, error.stack ?? ""),
+          exited: (code) => {
+            if (client.#stopped === null) fatal(`the apply thread exited with code ${code}`, "");
+            else client.#stopped();
+          },
+        },
+      );
     });
   }
 
   /** Returns the apply thread's metrics in text format, or its previous ones if it does not respond in time. */
   async metrics(): Promise<string> {
     const id = ++this.#metricsId;
-    let timer: NodeJS.Timeout | undefined;
+    let cancelTimeout: CancelTimer | undefined;
     await new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, metricsTimeoutMs).unref();
+      cancelTimeout = this.#clock.after(metricsTimeoutMs, resolve);
       this.#pendingMetrics.set(id, resolve);
       this.#worker.postMessage({ type: "metrics", id });
     });
-    clearTimeout(timer);
+    cancelTimeout?.();
     this.#pendingMetrics.delete(id);
     return this.#metricsText;
   }
@@ -167,13 +140,13 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
     const id = ++this.#profileId;
     return new Promise((resolve) => {
       this.#pendingProfiles.set(id, resolve);
-      this.#worker.postMessage({ type: "profile", id, request } satisfies ToApplyWorker);
+      this.#worker.postMessage({ type: "profile", id, request });
     });
   }
 
   /** Sets the apply thread's minimum log level. */
   setLogLevel(level: string): void {
-    this.#worker.postMessage({ type: "logLevel", level } satisfies ToApplyWorker);
+    this.#worker.postMessage({ type: "logLevel", level });
   }
 
   async hashNow(): Promise<PeerHash> {
@@ -252,24 +225,19 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   /** Lets the apply thread apply what it has received, flush and exit. */
   async stop(): Promise<void> {
     // The ticks have ended, but the last commit may wait for a message that did not fit in the mailbox.
-    const retry = setInterval(() => this.wake(), 100);
+    const cancelRetries = this.#clock.every(100, () => this.wake());
     await new Promise<void>((resolve) => {
       this.#stopped = resolve;
-      this.#worker.on("exit", () => resolve());
       this.#worker.postMessage({ type: "stop" });
     });
-    clearInterval(retry);
-    this.#toApply.close();
-    this.#toMain.close();
+    cancelRetries();
+    this.#worker.close();
   }
 
-  #onMessage(message: FromApply | RebuildRequest | ProfileResponse): void {
+  #onMessage(message: FromApply | ProfileResponse): void {
     switch (message.type) {
       case "ready":
         this.#ready?.(message);
-        return;
-      case "rebuild":
-        this.#jobs.rebuild(message.init, message.port);
         return;
       case "metrics":
         this.#metricsText = message.text;

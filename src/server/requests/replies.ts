@@ -4,7 +4,7 @@
  * Thread: main. The apply thread has its own reply batch.
  */
 import type { EtcdError } from "../../proto/errors/index.js";
-import { ReplyBatchWriter, ReplyKind, replyBatch } from "../../platform/native/index.js";
+import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 
 /** Receives the errors of calls. Successful responses come from the apply thread. */
 export interface ErrorSink {
@@ -19,8 +19,16 @@ export interface StreamSink extends ErrorSink {
   status(callId: number, code: number, text: string): void;
 }
 
+/** Passes the reply batch `bytes[0, length)` to the edge. */
+export type SendReplies = (bytes: Uint8Array, length: number) => void;
+
 export class Replies implements StreamSink {
   readonly #writer = new ReplyBatchWriter();
+  readonly #send: SendReplies;
+
+  constructor(send: SendReplies) {
+    this.#send = send;
+  }
 
   error(callId: number, error: EtcdError): void {
     this.#writer.status(callId, error.code, error.message);
@@ -52,7 +60,7 @@ export class Replies implements StreamSink {
   /** Sends the collected replies. */
   flush(): void {
     if (this.#writer.length === 0) return;
-    replyBatch(this.#writer.bytes, this.#writer.length);
+    this.#send(this.#writer.bytes, this.#writer.length);
     this.#writer.clear();
   }
 }

@@ -1,0 +1,100 @@
+/**
+ * Starts an `EtcdServer` on the operating system's disk, clock and threads.
+ *
+ * Thread: main.
+ */
+import { rmSync } from "node:fs";
+import { quotaBytesOf } from "../../apply/index.js";
+import { JobPool, SnapshotClient } from "../../jobs/index.js";
+import { SeededPrng } from "../../platform/base/index.js";
+import { registry } from "../../platform/metrics/index.js";
+import { collectGarbage, releaseMemory, replyBatch } from "../../platform/native/index.js";
+import { openTokens } from "../../state/auth/index.js";
+import { volumeSpaceAsync } from "../../storage/backend/index.js";
+import { Backups } from "../backup/backups.js";
+import { destinationOptionsOf } from "../backup/store-options.js";
+import { openStorage, type StorageHooks } from "../bootstrap/storage.js";
+import { SnapshotFiles } from "../cluster/snapshot-files.js";
+import { markLost } from "../disk/data-dir.js";
+import { DataVolumes } from "../disk/data-volumes.js";
+import { DatabaseLock } from "../disk/database-lock.js";
+import { writeDurably } from "../disk/durable-files.js";
+import { LowDiskMark } from "../disk/low-disk-mark.js";
+import { noteQuota } from "../disk/quota-note.js";
+import { systemFiles } from "../disk/state-files.js";
+import { QuarantineMark } from "../divergence/quarantine-mark.js";
+import { systemClock } from "./clock.js";
+import { checkIntervalMs, EtcdServer } from "./etcd-server.js";
+import { GrowthCollector } from "./growth-collector.js";
+import { IdleMemory } from "./idle-memory.js";
+import type { MemberStorage } from "./ports.js";
+import type { ServerDependencies } from "./server-dependencies.js";
+
+/** See `EtcdServer.start`. */
+export function startServer(dependencies: ServerDependencies): Promise<EtcdServer> {
+  const { config, logger, fatal } = dependencies;
+  const tokens = openTokens(config.authToken, { ttlSeconds: config.authTokenTtl, logger });
+  const jobs = new JobPool({ logger, fatal });
+  const release = (): void => void releaseMemory();
+  return EtcdServer.start({
+    ...dependencies,
+    clock: systemClock,
+    // Not seeded from the member ID or the time, which clients can learn. An unpredictable seed keeps them from
+    // choosing IDs whose hashes collide.
+    prng: new SeededPrng(Math.floor(Math.random() * 2 ** 53)),
+    tokens,
+    jobs,
+    registry,
+    sendReplies: replyBatch,
+    openStorage: (hooks) => openDataDir(dependencies, jobs, hooks),
+    idleMemory: new IdleMemory({ intervalMs: checkIntervalMs, cpuMs, collect: collectGarbage, release }),
+    garbage: GrowthCollector.forProcess(),
+  });
+}
+
+async function openDataDir(
+  dependencies: ServerDependencies,
+  jobs: JobPool,
+  hooks: StorageHooks,
+): Promise<MemberStorage> {
+  const { config, logger, network, environment = {} } = dependencies;
+  const destination = await destinationOptionsOf(config);
+  const storage = await openStorage({ ...dependencies, jobs }, hooks);
+  const { dataDir, identity, apply, wal } = storage;
+  const { paths } = dataDir;
+  noteQuota(paths, config.quotaBackendBytes, logger);
+  const databaseLock = config.memoryMlock ? await DatabaseLock.hold(paths.dbPath, logger) : null;
+  const quotaBytes = quotaBytesOf(config.quotaBackendBytes);
+  const snapshots = new SnapshotClient({ dbPath: paths.dbPath, quotaBytes, flush: () => apply.flush(), logger, jobs });
+  const common = { progress: apply.progress, jobs, registry, logger };
+  return {
+    ...storage,
+    volumes: new DataVolumes(paths, wal, apply),
+    volumeSpace: () => volumeSpaceAsync(config.dataDir),
+    paths,
+    files: systemFiles,
+    marks: {
+      lowDisk: new LowDiskMark(paths.lowDiskMark),
+      quarantine: new QuarantineMark(paths.quarantineMark, logger),
+      setRemoved: (isRemoved) =>
+        isRemoved ? writeDurably(paths.removedMark, "") : rmSync(paths.removedMark, { force: true }),
+      setLost: () => markLost(paths),
+    },
+    peerSnapshots: new SnapshotFiles({ ...common, directory: paths.snapDir, client: snapshots, network }),
+    clientSnapshots: snapshots,
+    openBackups: (history) =>
+      config.backupTo === ""
+        ? undefined
+        : new Backups({ ...common, ...identity, config, environment, destination, snapshots, history }, storage),
+    release: () => {
+      databaseLock?.release();
+      dataDir.release();
+    },
+  };
+}
+
+/** Returns the CPU time that the process has used, in milliseconds. */
+function cpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
+}

@@ -1,0 +1,232 @@
+/** The disk port of a simulated process: opens the real WAL and apply thread on the member's simulated disk. */
+import { fail } from "node:assert/strict";
+import type { InstallMark } from "../../src/apply/index.js";
+import { silentLogger } from "../../src/platform/base/index.js";
+import {
+  ApplyClient,
+  applySettings,
+  encodeLogMetadata,
+  firstEntries,
+  pairIdBytes,
+  ReplayedLog,
+  type MemberStorage,
+  type OpenSnapshot,
+  type StorageHooks,
+} from "../../src/server/index.js";
+import { parseConfState } from "../../src/state/membership/index.js";
+import { Bucket, metaKey, smallBuckets } from "../../src/storage/backend/index.js";
+import { Wal, type WalHandleFactory, type WalOptions } from "../../src/storage/wal/index.js";
+import { SimulatedApplyWorker } from "./apply-worker.js";
+import { methodPaths } from "./edge.js";
+import { leaseTtlMin } from "./oracle.js";
+import { SimulatedFile } from "./peers.js";
+import type { MemberProcess } from "./process.js";
+import { simulatedWalFactory } from "./simulated-wal.js";
+import { backendDigest } from "./state-digest.js";
+
+type Opened = Pick<MemberStorage, "wal" | "log" | "apply" | "ready">;
+
+const volumeBytes = 2 ** 40;
+const notSimulated = (): never => fail("Maintenance.Snapshot is not simulated");
+
+export class SimulatedStorage {
+  readonly worker: SimulatedApplyWorker;
+  apply: ApplyClient | null = null;
+  /** The last index whose state comes from the backend at startup or from a snapshot, instead of from applied entries. */
+  loadedIndex = 0;
+  readonly #process: MemberProcess;
+
+  constructor(process: MemberProcess) {
+    this.#process = process;
+    this.worker = new SimulatedApplyWorker(process);
+  }
+
+  async open(hooks: StorageHooks): Promise<MemberStorage> {
+    const { member } = this.#process;
+    const isNew = !member.bootstrapped;
+    const { wal, log, apply, ready } = await (isNew ? this.#create(hooks) : this.#recover(hooks));
+    this.apply = apply;
+    this.loadedIndex = ready.consistentIndex;
+    this.#observe(wal, apply);
+    return {
+      isNew,
+      identity: member.identity,
+      wal,
+      log,
+      apply,
+      ready,
+      logBytesMax: member.world.scenario.logBytesMax,
+      volumes: this.#volumes,
+      volumeSpace: () => Promise.resolve({ volumeBytes, freeBytes: member.availableBytes }),
+      paths: { historyFile: "history", containmentFile: "containment" },
+      files: this.#files,
+      marks: member.marks,
+      peerSnapshots: this.#snapshots,
+      clientSnapshots: {
+        start: notSimulated,
+        writable: notSimulated,
+        cancel: notSimulated,
+        stop: () => Promise.resolve(),
+      },
+      openBackups: () => undefined,
+      release: () => {},
+    };
+  }
+
+  async #recover(hooks: StorageHooks): Promise<Opened> {
+    const { member } = this.#process;
+    const log = new ReplayedLog();
+    const wal = await Wal.open(this.#walOptions(hooks.durable), this.#walFactory());
+    member.recovered();
+    await wal.replay(log);
+    const { client: apply, ready } = await this.#startApply(hooks, log.mark);
+    member.verifyWalMatchesBackend(log, ready.consistentIndex);
+    return { wal, log, apply, ready };
+  }
+
+  /** Creates the backend and the WAL, and waits until a founder's bootstrap entries are durable. */
+  async #create(hooks: StorageHooks): Promise<Opened> {
+    const { member } = this.#process;
+    const log = new ReplayedLog();
+    member.wipe();
+    const { client: apply, ready } = await this.#startApply(hooks, { index: 0, term: 0 });
+    const metadata = encodeLogMetadata({ identity: member.identity, pairId: Buffer.alloc(pairIdBytes, member.name) });
+    let bootstrapped = (): void => {};
+    const onDurable = (token: number): void => (member.bootstrapped ? hooks.durable(token) : bootstrapped());
+    const wal = await Wal.create(this.#walOptions(onDurable), metadata, this.#walFactory());
+    if (!member.joins) {
+      const first = firstEntries(member.world.founders);
+      log.entriesRecord(first);
+      log.hardStateRecord({ term: 1, vote: 0n, commit: first.lastIndex });
+      wal.append({ batches: log.batches, hardState: log.hardState, token: 0 });
+      await new Promise<void>((resolve) => (bootstrapped = resolve));
+    }
+    member.bootstrapped = true;
+    return { wal, log, apply, ready };
+  }
+
+  #walOptions(onDurable: (token: number) => void): WalOptions {
+    return { dir: "", onDurable, onFatal: () => this.#process.member.exit("WAL disk failure") };
+  }
+
+  #walFactory(): WalHandleFactory {
+    const { member, main, walWriter, peers } = this.#process;
+    const { disk, behavior, world } = member;
+    return simulatedWalFactory({
+      disk,
+      behavior,
+      timeline: world.timeline,
+      random: world.diskRandom,
+      writer: walWriter,
+      owner: main,
+      faultPoint: (point) => member.faultPoint(point),
+      synced: (token) => peers.walSynced(token),
+      noteFault: (what) => world.faultCounts.note(what),
+      released: (index) => world.checker.released(member, index, member.backend.flushedIndex),
+    });
+  }
+
+  #startApply(hooks: StorageHooks, mark: InstallMark): ReturnType<typeof ApplyClient.start> {
+    const { member, clock } = this.#process;
+    const init = {
+      ...applySettings(member.config),
+      ...member.identity,
+      backendPath: "",
+      snapshotDir: "",
+      methods: methodPaths,
+      mark,
+      // Scenarios scale the election timeout, but not their leases.
+      leaseTtlMin,
+      verifies: true,
+    };
+    return ApplyClient.start(
+      init,
+      { ...hooks, fatal: (message) => fail(message) },
+      { worker: this.worker, clock, logger: silentLogger },
+    );
+  }
+
+  /** Reports what the member writes and applies to the checks. */
+  #observe(wal: Wal, apply: ApplyClient): void {
+    const { member, edge } = this.#process;
+    const { checker } = member.world;
+    const [append, appendInstall] = [wal.append.bind(wal), wal.appendInstall.bind(wal)];
+    wal.append = (work) => {
+      for (const batch of work.batches) checker.appended(member, batch);
+      if (work.hardState !== null) checker.hardStateWritten(member, work.hardState);
+      return append(work);
+    };
+    wal.appendInstall = (mark, hardState, token) => {
+      this.loadedIndex = mark.index;
+      return appendInstall(mark, hardState, token);
+    };
+    apply.onEntries = (callIds, batch) => {
+      checker.handedToApply(member, batch);
+      edge.onEntriesSent(batch, callIds);
+    };
+  }
+
+  /** Makes a change to the disk after the time of `syncs` syncs, and resolves on the main thread. */
+  #write(syncs: number, change: () => void): Promise<void> {
+    const { member, main, flusher } = this.#process;
+    if (member.availableBytes === 0) return Promise.reject(systemError("ENOSPC"));
+    return new Promise((resolve) =>
+      flusher.run(syncs * member.behavior.syncMs * (0.5 + member.world.diskRandom.fraction()), () => {
+        change();
+        main.run(0, resolve);
+      }),
+    );
+  }
+
+  /** The WAL always has room, and all of the database's space counts as its reserve. */
+  readonly #volumes: MemberStorage["volumes"] = {
+    usage: () =>
+      Promise.resolve({
+        volumeBytes,
+        freeBytes: 0,
+        reservedBytes: this.#process.member.availableBytes,
+        reusable: [],
+        walFreeBytes: volumeBytes,
+        isOneVolume: false,
+      }),
+    reserve: () => Promise.resolve(true),
+  };
+
+  readonly #files: MemberStorage["files"] = {
+    read: (path) => this.#process.member.files.get(path) ?? fail(systemError("ENOENT")),
+    write: (path, content) => this.#write(2, () => this.#process.member.files.set(path, Buffer.from(content))),
+    remove: (path) => this.#write(1, () => this.#process.member.files.delete(path)),
+  };
+
+  readonly #snapshots: MemberStorage["peerSnapshots"] = {
+    open: (_to, opened) => this.#process.main.run(0, () => opened(this.#openStore())),
+    keep: ({ snapshot }, file) => {
+      const { member, flusher } = this.#process;
+      if (!(file instanceof SimulatedFile)) fail("expected a simulated snapshot file");
+      return this.#write(10, () => {
+        member.snapshots.set(snapshot.index, file.backend);
+        member.faultPoint("snapshotStored");
+        if (flusher.alive) file.stored(true);
+      });
+    },
+    drop: async (index) => void this.#process.member.snapshots.delete(index),
+    dropUpTo: async (lastIndex) => {
+      const { snapshots } = this.#process.member;
+      for (const index of snapshots.keys()) if (index <= lastIndex) snapshots.delete(index);
+    },
+  };
+
+  /** Opens the backend's durable state. */
+  #openStore(): OpenSnapshot | Error {
+    const { backend, storeCorruption } = this.#process.member;
+    const file = backend.crashed();
+    // Building a real snapshot file reads every record, which detects corruption.
+    if (storeCorruption !== null) backendDigest(file, smallBuckets);
+    if (file.consistentIndex === 0) return new Error("the store is empty");
+    const confState = parseConfState(file.get(Bucket.Meta, metaKey.confState)!);
+    const snapshot = { index: file.consistentIndex, term: file.term, confState, data: new Uint8Array(0) };
+    return { snapshot, size: 0, bytes: new SimulatedFile(file), drop: () => {} };
+  }
+}
+
+const systemError = (code: string): Error => Object.assign(new Error(code), { code });
