@@ -456,6 +456,28 @@ describe("members on real sockets", () => {
     assert.ok(got!.bytes.equals(Buffer.concat(chunks)));
   });
 
+  test("a snapshot gets the ordinary timeout when its receiver reconnects, and ends when that is removed", async (t) => {
+    const [a, b] = await pair();
+    await connected(a, b);
+    const stored = new EventLog<true>();
+    const receive = b.receiveSnapshot.bind(b);
+    b.receiveSnapshot = (...args) => receive(...args).then(() => new Promise(() => stored.add(true)));
+    const snapshot = { index: 9, term: 1, confState: { ...emptyConfState, voters: [1n] }, data: Buffer.from("{}") };
+    const sent = message("snapshot", { from: 1n, to: 2n, term: 1, snapshot });
+    const outcome = new Promise((resolve) => a.network.sendSnapshot(sent, chunksOf(1), resolve));
+    await stored.until((all) => all.length > 0);
+    const timeouts = new EventLog<number>();
+    t.mock.method(ClientRequest.prototype, "setTimeout", function (this: ClientRequest, ms: number) {
+      if (this.path === "/raft/snapshot") timeouts.add(ms);
+      return this;
+    });
+    b.network.setMembers([]);
+    b.network.setMembers([a.member]);
+    await timeouts.until((all) => all.includes(60_000));
+    a.network.setMembers([]);
+    assert.ok((await outcome) instanceof Error);
+  });
+
   test("a snapshot may take longer than other requests, unless it arrives too slowly", async (t) => {
     const [a, b] = await pair();
     t.mock.timers.enable({ apis: ["setInterval"] });

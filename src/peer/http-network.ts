@@ -212,6 +212,10 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
     return this.#peers.get(id)?.supportsReplacement ?? null;
   }
 
+  supportsConditions(id: bigint): boolean {
+    return this.#peers.get(id)?.supportsConditions === true;
+  }
+
   acceptsLmdb(id: bigint): boolean {
     return this.#peers.get(id)?.acceptsLmdb === true;
   }

@@ -26,6 +26,6 @@ export type {
   PeerRpcCallback,
   PeerHash,
   PeerHealth,
-  PeerRpcRequest,
+  PeerRpcRequest, ReadinessReport,
   PeerTopic,
 } from "./peer-rpc.js";

@@ -58,6 +58,8 @@ export interface PeerNetwork {
   requireReplacement(isRequired: boolean): void;
   /** Returns whether peer `id` could apply those entries when it last connected, or null if it has not connected. */
   supportsReplacement(id: bigint): boolean | null;
+  /** Returns whether peer `id`, when it last connected, observed the conditions in the context of a membership change. */
+  supportsConditions(id: bigint): boolean;
   /** Returns whether peer `id` is connected and accepts an LMDB file as a snapshot. etcd members do not. */
   acceptsLmdb(id: bigint): boolean;
   /**

@@ -57,6 +57,10 @@ export class NoNetwork implements PeerNetwork {
     return null;
   }
 
+  supportsConditions(): boolean {
+    return false;
+  }
+
   acceptsLmdb(): boolean {
     return false;
   }

@@ -30,19 +30,23 @@ export const minClusterVersionOfReplacement = "99.1.0";
 
 /**
  * Headers that etcd-ts adds to its requests and responses to advertise its extensions: tenant settings, LMDB
- * snapshots, relaying and replacement. Each has its own header, because earlier etcd-ts versions compare the first
- * header's value exactly.
+ * snapshots, relaying, replacement and conditional membership changes. Each has its own header, because earlier etcd-ts
+ * versions compare the first header's value exactly.
  */
 export const extensionHeaders = {
   "X-Etcd-Ts": "tenants",
   "X-Etcd-Ts-Snapshot": "lmdb",
   "X-Etcd-Ts-Relay": "1",
   "X-Etcd-Ts-Replace": "1",
+  "X-Etcd-Ts-Conditions": "1",
 } as const;
 export const advertisesTenants = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts"] === "tenants";
 export const advertisesLmdb = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-snapshot"] === "lmdb";
 export const advertisesRelay = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-relay"] === "1";
 export const advertisesReplacement = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-replace"] === "1";
+export const advertisesConditions = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-conditions"] === "1";
+/** The header that carries `ifReady` in a request for a promotion. */
+export const ifReadyHeader = "x-etcd-ts-if-ready";
 /** The header that asks a peer to pass a lease request on to the member with this ID. */
 export const relayToHeader = "x-etcd-ts-relay-to";
 
@@ -167,6 +171,12 @@ export const pathOf = (request: IncomingMessage): string => (request.url ?? "").
 /** Parses a member ID in hex; returns null if the text is not one. */
 export function idOf(text: string | string[] | undefined): bigint | null {
   return typeof text === "string" && /^[0-9a-f]{1,16}$/i.test(text) ? BigInt(`0x${text}`) : null;
+}
+
+/** Parses a JSON array of member IDs in hex; returns null if the value is not one. */
+export function idsOf(json: unknown): bigint[] | null {
+  const ids = Array.isArray(json) ? json.map((text) => idOf(String(text))) : null;
+  return ids?.every((id) => id !== null) ? ids : null;
 }
 
 /** Reads the whole body of a request or response. Rejects if it is truncated or longer than `bytesMax`. */

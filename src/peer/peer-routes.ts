@@ -19,7 +19,7 @@ import {
 import type { CallerCheck } from "./caller-check.js";
 import { formatMaintenanceReport } from "./maintenance-report.js";
 import type { PeerHandler } from "./network.js";
-import { BodyTooLargeError, historyHeaders, idOf, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
+import { BodyTooLargeError, historyHeaders, idOf, idsOf, ifReadyHeader, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
 import * as words from "./peer-error-texts.js";
 import { founderPath, type Founder, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 
@@ -120,6 +120,18 @@ async function bid(member: PeerHandler, request: IncomingMessage): Promise<PeerR
   return result !== null && "value" in result ? { status: 200, body: String(result.value) } : internalError;
 }
 
+async function readiness(member: PeerHandler, request: IncomingMessage): Promise<PeerResponse> {
+  if (request.headers["x-etcd-cluster-id"] !== memberIdText(member.clusterId))
+    return errorResponse(412, words.clusterMismatch);
+  const fields = JSON.parse((await wholeBody(request, bodyBytesMax)).toString()) as Record<string, unknown>;
+  const [index, voters] = [fields["index"], idsOf(fields["voters"])];
+  if (typeof index !== "number" || voters === null) return errorResponse(400, "error unmarshalling request");
+  const result = await callHandler(member, { topic: "readiness", index, voters });
+  if (result === null || "error" in result || result.value === null) return internalError;
+  const { appliedIndex, unreached } = result.value;
+  return jsonBody(JSON.stringify({ appliedIndex, unreached: unreached.map(memberIdText) }));
+}
+
 export function founderResponse({ memberId, clusterId }: Founder): PeerResponse {
   return jsonBody(JSON.stringify({ memberId: memberIdText(memberId), clusterId: memberIdText(clusterId) }));
 }
@@ -172,7 +184,8 @@ async function promote(member: PeerHandler, request: IncomingMessage, callers: C
     return errorResponse(404, `member ${text} not found in cluster`);
   const needsAdmin = !(await callers.isMember(member, request));
   const token = request.headers.authorization;
-  const result = await callHandler(member, { topic: "promote", id: BigInt(text), token, needsAdmin });
+  const condition = ifReadyHeader in request.headers && { ifReady: true };
+  const result = await callHandler(member, { topic: "promote", id: BigInt(text), token, needsAdmin, ...condition });
   if (result === null) return internalError;
   if ("value" in result) return jsonBody(`${formatMembers(result.value)}\n`);
   const { error } = result;
@@ -232,6 +245,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/members/health": ["GET", health],
   "/members/maintenance": ["GET", maintenance],
   "/members/promote/": ["POST", promote],
+  "/members/readiness": ["POST", readiness],
   "/members/replace": ["POST", replaceMember],
   "/leases": ["POST", (_member, request, _callers, leases) => renewLease(leases, request)],
   "/leases/internal": ["POST", (_member, request, _callers, leases) => leaseTimeToLive(leases, request)],
@@ -241,6 +255,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
 const extensionPaths: ReadonlySet<string> = new Set([
   founderPath,
   "/members/bid",
+  "/members/readiness",
   "/members/replace",
   "/members/health",
   "/members/maintenance",

@@ -19,7 +19,7 @@ import {
 } from "../proto/index.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { parseMaintenanceReport } from "./maintenance-report.js";
-import { advertisesTenants, historyHeader, idOf, PeerUrls, wholeBody, type PeerRequest } from "./peer-client.js";
+import { advertisesTenants, historyHeader, idOf, idsOf, ifReadyHeader, PeerUrls, wholeBody, type PeerRequest } from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import {
   compactedText,
@@ -108,10 +108,10 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     },
   },
   promote: {
-    request: ({ id, token }) => ({
+    request: ({ id, token, ifReady = false }) => ({
       method: "POST",
       path: `/members/promote/${id}`,
-      headers: token === undefined ? {} : { Authorization: token },
+      headers: { ...(token !== undefined && { Authorization: token }), ...(ifReady && { [ifReadyHeader]: "1" }) },
     }),
     read: ({ status, body, text }) => {
       if (status === 404 && text === idNotFound) return { error: new ErrMemberNotFound() };
@@ -186,6 +186,20 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
       return status === 200 ? { value: bidVerdicts.find((verdict) => verdict === text) ?? "busy" } : null;
     },
   },
+  readiness: {
+    request: ({ index, voters }) => ({
+      method: "POST",
+      path: "/members/readiness",
+      body: JSON.stringify({ index, voters: voters.map(memberIdText) }),
+    }),
+    read: ({ status, body }) => {
+      if (status === 404) return { value: null };
+      if (status !== 200) return null;
+      const fields = json(body);
+      const unreached = idsOf(fields["unreached"]);
+      return unreached && { value: { appliedIndex: numberOf(fields["appliedIndex"]), unreached } };
+    },
+  },
   founder: {
     request: () => ({ method: "GET", path: founderPath }),
     read: ({ status, body }) => {
@@ -210,6 +224,7 @@ const workTopics: ReadonlySet<PeerTopic> = new Set([
   "hashKv",
   "promote",
   "replaceMember",
+  "readiness",
   "downgradeEnabled",
   "renewLease",
 ]);

@@ -68,6 +68,14 @@ export type PeerHealth = (typeof peerHealths)[number];
 export const bidVerdicts = ["accepted", "outranked", "new-leader", "backing-off", "busy", "not-ready"] as const;
 export type BidVerdict = (typeof bidVerdicts)[number];
 
+/** Response of POST /members/readiness. */
+export interface ReadinessReport {
+  /** The last entry that is both applied and durable. */
+  readonly appliedIndex: number;
+  /** The requested voters that did not respond to the member. */
+  readonly unreached: readonly bigint[];
+}
+
 /** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */
 interface Topics {
   version: { readonly request: object; readonly response: MemberVersions };
@@ -97,6 +105,8 @@ interface Topics {
        * sender is a member, which would have authorized its client itself.
        */
       readonly needsAdmin?: boolean;
+      /** Whether the learner must be ready to vote, and not only have stored the Raft log. An etcd-ts extension. */
+      readonly ifReady?: boolean;
     };
     readonly response: readonly Member[];
   };
@@ -130,6 +140,14 @@ interface Topics {
    * not have this route (404).
    */
   bid: { readonly request: { readonly id: bigint; readonly priority: number }; readonly response: BidVerdict | null };
+  /**
+   * POST /members/readiness, an etcd-ts extension. Asks a learner to apply the entries up to `index`, and to contact
+   * `voters`. Returns null if the peer does not have this route (404).
+   */
+  readiness: {
+    readonly request: { readonly index: number; readonly voters: readonly bigint[] };
+    readonly response: ReadinessReport | null;
+  };
   /** GET /downgrade/enabled. The peer responds after a linearizable read. */
   downgradeEnabled: { readonly request: object; readonly response: boolean };
 }

@@ -19,6 +19,7 @@ import { fromLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler } from "./network.js";
 import type { PeerAddress } from "./peer-address.js";
 import {
+  advertisesConditions,
   advertisesLmdb,
   advertisesRelay,
   historyHeader,
@@ -324,6 +325,7 @@ export class PeerServer {
       acceptsLmdb: advertisesLmdb(headers),
       relays: advertisesRelay(headers),
       supportsReplacement: advertisesReplacement(headers),
+      supportsConditions: advertisesConditions(headers),
       accept: (listener) => {
         const stream = sockets.open(listener);
         stream.write(head, head.length);

@@ -43,6 +43,7 @@ export class Pipeline {
   readonly #options: PipelineOptions;
   readonly #agent = new PeerAgent({ keepAlive: true, maxSockets: postsMax });
   readonly #waiting: Message[] = [];
+  readonly #snapshotRequests = new Set<ClientRequest>();
   #posts = 0;
 
   constructor(options: PipelineOptions) {
@@ -62,7 +63,16 @@ export class Pipeline {
     return true;
   }
 
+  /**
+   * Called when the peer opens a stream. Its host may have been reset, which does not close the connection of a snapshot.
+   * A transfer therefore fails unless it makes progress within the ordinary timeout.
+   */
+  peerConnected(): void {
+    for (const request of this.#snapshotRequests) request.setTimeout(this.#options.idleTimeoutMs);
+  }
+
   stop(): void {
+    for (const request of this.#snapshotRequests) request.destroy();
     this.#waiting.length = 0;
     this.#agent.destroy();
   }
@@ -102,6 +112,7 @@ export class Pipeline {
     length.writeUInt32BE(head.length, 4);
     const request = this.#startRequest("/raft/snapshot", "application/octet-stream", snapshotIdleTimeoutMs);
     const response = responseOf(request);
+    this.#snapshotRequests.add(request.once("close", () => this.#snapshotRequests.delete(request)));
     // A response before the end of the upload means that the peer has rejected the snapshot.
     const earlyResponse = response.then(() => "answered" as const);
     earlyResponse.catch(() => {});
@@ -113,6 +124,7 @@ export class Pipeline {
       if (request.write(chunk)) continue;
       const next = await Promise.race([once(request, "drain"), earlyResponse]);
       if (next === "answered") break;
+      request.setTimeout(snapshotIdleTimeoutMs);
     }
     request.setTimeout(snapshotIdleTimeoutMs + Math.ceil((bytes / 2 ** 30) * snapshotCheckMsPerGiB));
     request.end();

@@ -82,6 +82,8 @@ export class RemotePeer {
   #advertisesRelay = false;
   /** See `PeerNetwork.supportsReplacement`. */
   supportsReplacement: boolean | null = null;
+  /** See `PeerNetwork.supportsConditions`. */
+  supportsConditions = false;
   /**
    * Whether the peer runs etcd-ts, and a stream from it has opened since the last call of `PeerHandler.peerExited`. An
    * etcd member is never reported, because a report can be false. An etcd leader that has only lost its peers confirms
@@ -156,6 +158,8 @@ export class RemotePeer {
     this.#advertisesLmdb = request.acceptsLmdb;
     this.#advertisesRelay = request.relays;
     this.supportsReplacement = request.supportsReplacement;
+    this.supportsConditions = request.supportsConditions;
+    this.#pipeline.peerConnected();
     this.#mustResend ||= kind === StreamKind.Message && this.#path === null;
     (kind === StreamKind.MsgApp ? this.#appends : this.#others).attach(request);
   }

@@ -29,6 +29,8 @@ export interface StreamRequest {
   readonly relays: boolean;
   /** Whether the peer can apply the entries that replace a member. */
   readonly supportsReplacement: boolean;
+  /** Whether the peer observes the conditions in the context of a membership change. */
+  readonly supportsConditions: boolean;
 }
 
 interface StreamWriterHooks {

@@ -32,7 +32,7 @@ export class Candidate {
     const term = this.#electionTerm;
     const isTransfer = attempt === "transfer";
     const { lastIndex, lastTerm } = member.log.entries;
-    const position = { lastIndex, lastTerm, ...(configuration.isJoint && { committed: member.log.committed }) };
+    const position = { lastIndex, lastTerm, committed: member.log.committed };
     for (const to of configuration.voters) {
       if (to !== id) member.send({ kind: "voteRequest", from: id, to, term, isPreVote, isTransfer, ...position });
     }

@@ -91,7 +91,7 @@ export interface VoteRequest extends InTerm {
   readonly isTransfer: boolean;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** Sent in a joint configuration, to a voter that may not know of it yet. */
+  /** For a voter that may not know of the candidate's configuration yet. etcd does not send it. */
   readonly committed?: Committed;
 }
 

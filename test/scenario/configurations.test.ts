@@ -429,6 +429,31 @@ test("a learner with the longest Raft log learns of its promotion from a vote re
   assert.equal(electedAfterPartialCommit(led({ learners: [4n] }), change("swap", 1n, 2n, 4n), 4n), 4n);
 });
 
+test("the other two elect a leader if only one of them knows that the third voter's promotion is committed", () => {
+  for (const [informed, longest] of [
+    [2n, 4n],
+    [4n, 2n],
+  ] as const) {
+    const { cluster, one, three } = led({ learners: [4n] });
+    cluster.reconfigure("remove", 3n);
+    three.crash();
+    cluster.loses = ({ to }) => to === 1n;
+    one.node.propose(change("add", 4n));
+    const index = one.node.log.lastIndex;
+    cluster.settle();
+    cluster.loses = ({ to }) => to !== longest;
+    cluster.replicate("a");
+    one.isApplyStalled = true;
+    one.receive(2n, "acknowledgment", { index });
+    assert.equal(one.node.commitIndex, index);
+    cluster.members.find(({ node }) => node.id === informed)!.receive(1n, "heartbeat", { commit: index });
+    one.crash();
+    cluster.heal();
+    cluster.tick(10 * T);
+    assert.equal(cluster.leader?.node.id, longest);
+  }
+});
+
 test("a candidate learns from a demoted voter's refusal that it no longer needs that vote", () => {
   const scene = led({ learners: [4n] });
   scene.cluster.reconfigure("swap", 1n, 2n, 4n);

@@ -192,6 +192,10 @@ export class SimulatedPeers implements PeerNetwork {
     return true;
   }
 
+  supportsConditions(): boolean {
+    return true;
+  }
+
   activeSince(id: bigint): number | null {
     const { member } = this.#process;
     const { network, timeline } = member.world;

@@ -3,9 +3,11 @@
  * replacements. A canceled call gets no response, but the requested change may still take effect.
  * Thread: main.
  */
-import { EtcdError, ErrMemberBadUrls, GrpcCode } from "../../proto/errors/index.js";
+import { EtcdError, ErrMemberBadUrls, ErrMemberNotFound, GrpcCode } from "../../proto/errors/index.js";
 import { type Member, memberIdText, parsePeerUrls } from "../../state/membership/index.js";
 import {
+  AbandonRequestDescriptor,
+  decodeAbandonRequest,
   decodeDowngradeRequest,
   decodeDrainRequest,
   decodeMemberAddRequest,
@@ -13,6 +15,7 @@ import {
   decodeMemberRemoveRequest,
   decodeMemberUpdateRequest,
   decodeMoveLeaderRequest,
+  decodeReadinessRequest,
   decodeReplaceRequest,
   DowngradeRequestDescriptor,
   DrainRequestDescriptor,
@@ -23,11 +26,13 @@ import {
   encodeMemberRemoveResponse,
   encodeMemberUpdateResponse,
   encodeMoveLeaderResponse,
+  encodeReadinessResponse,
   MemberAddRequestDescriptor,
   MemberPromoteRequestDescriptor,
   MemberRemoveRequestDescriptor,
   MemberUpdateRequestDescriptor,
   MoveLeaderRequestDescriptor,
+  ReadinessRequestDescriptor,
   ReplaceRequestDescriptor,
   type MemberInit,
   type ResponseHeaderInit,
@@ -45,6 +50,8 @@ export const clusterRequests = {
   drain: DrainRequestDescriptor,
   undrain: DrainRequestDescriptor,
   replace: ReplaceRequestDescriptor,
+  abandon: AbandonRequestDescriptor,
+  readiness: ReadinessRequestDescriptor,
 } as const;
 export type ClusterMethod = keyof typeof clusterRequests;
 
@@ -74,8 +81,28 @@ export class ClusterService {
   }
 
   replace(callId: number, bytes: Uint8Array, start: number, end: number): void {
-    const { ID, peerURLs } = decodeReplaceRequest(bytes, start, end);
-    this.#startCall(callId, () => this.#reconfiguration.replace(ID, peerURLs, this.#additionFor(callId)));
+    const request = decodeReplaceRequest(bytes, start, end);
+    this.#startCall(callId, () => this.#server.core.cluster.replacements.start(request, this.#additionFor(callId)));
+  }
+
+  abandon(callId: number, bytes: Uint8Array, start: number, end: number): void {
+    const { ID } = decodeAbandonRequest(bytes, start, end);
+    const done = this.#completionFor(callId, encodeMemberRemoveResponse);
+    this.#startCall(callId, () => this.#server.core.cluster.replacements.abandon(ID, done));
+  }
+
+  readiness(callId: number, bytes: Uint8Array, start: number, end: number): void {
+    const { clusterId, memberId, core, replies } = this.#server;
+    const member = core.cluster.view.members.get(decodeReadinessRequest(bytes, start, end).ID);
+    if (member === undefined) return replies.error(callId, new ErrMemberNotFound());
+    let isCanceled = false;
+    this.#calls.set(callId, () => (isCanceled = true));
+    core.cluster.readiness.check(member, (step) => {
+      if (isCanceled) return;
+      const header = { clusterId, memberId, raftTerm: core.term };
+      this.#respond(callId, encodeReadinessResponse({ header, missingStep: step ?? "" }));
+      replies.flush();
+    });
   }
 
   #additionFor(callId: number): (outcome: ConfChangeOutcome, added: Member | null) => void {

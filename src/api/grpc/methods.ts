@@ -68,6 +68,8 @@ const servedPaths = [
   "/withdrawalpb.Withdrawal/Drain",
   "/withdrawalpb.Withdrawal/Undrain",
   "/replacementpb.Replacement/Replace",
+  "/replacementpb.Replacement/Abandon",
+  "/replacementpb.Replacement/Readiness",
   ...handedOverPaths,
   "/grpc.health.v1.Health/Check",
   "/grpc.health.v1.Health/List",

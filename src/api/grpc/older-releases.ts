@@ -48,5 +48,7 @@ const isPut = ({ request }: RequestOp): boolean => request?.case === "requestPut
 
 /** Returns whether the request raises an alarm of an unknown type in a cluster of etcd 3.5, whose members would panic. */
 export function isFatalAlarm({ action, alarm }: AlarmRequest, clusterVersion: string | null): boolean {
-  return clusterVersion === "3.5.0" && action === AlarmAction.ACTIVATE && (alarm < 0 || alarm > AlarmType.CORRUPT);
+  // A new cluster has version 3.0 until all of its members have responded.
+  const mayHaveEtcd35 = clusterVersion === "3.5.0" || clusterVersion === "3.0.0";
+  return mayHaveEtcd35 && action === AlarmAction.ACTIVATE && (alarm < 0 || alarm > AlarmType.CORRUPT);
 }

@@ -207,6 +207,8 @@ export class Router {
       "/withdrawalpb.Withdrawal/Drain": () => this.#clusterCall("drain"),
       "/withdrawalpb.Withdrawal/Undrain": () => this.#clusterCall("undrain"),
       "/replacementpb.Replacement/Replace": () => this.#clusterCall("replace"),
+      "/replacementpb.Replacement/Abandon": () => this.#clusterCall("abandon"),
+      "/replacementpb.Replacement/Readiness": () => this.#clusterCall("readiness"),
       "/grpc.health.v1.Health/Check": () => this.#health.check(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/List": () => this.#health.list(...this.#call.idAndRequest()),
       "/grpc.health.v1.Health/Watch": () => this.#health.watch(...this.#call.idAndRequest()),
@@ -226,6 +228,8 @@ export class Router {
       "/withdrawalpb.Withdrawal/Drain": this.#cluster,
       "/withdrawalpb.Withdrawal/Undrain": this.#cluster,
       "/replacementpb.Replacement/Replace": this.#cluster,
+      "/replacementpb.Replacement/Abandon": this.#cluster,
+      "/replacementpb.Replacement/Readiness": this.#cluster,
       "/grpc.health.v1.Health/Watch": this.#health,
     };
     this.#owners = servedMethods.map(({ path }) => owners[path] ?? (path in table ? null : this.#handedOver));

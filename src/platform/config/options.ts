@@ -805,7 +805,7 @@ export const options = {
     scope: "cluster",
     go: "int64",
     default: 1,
-    help: "Maximum number of learners in the cluster. It must be the same on all members whenever a learner is added.",
+    help: "Maximum number of learners in the cluster. Next to etcd members, it must be the same on all members.",
   }),
   "downgrade-check-time": duration({
     section: "features",

@@ -379,7 +379,12 @@ export const ErrMembersChanged = defineError(
 export const ErrReplacementInProgress = defineError(
   "ErrReplacementInProgress",
   GrpcCode.FailedPrecondition,
-  "etcdserver: a member is being replaced; wait until that is complete, or abandon it by removing the new learner",
+  "etcdserver: a member is being replaced; wait until that is complete, or abandon it",
+);
+export const ErrNoReplacement = defineError(
+  "ErrNoReplacement",
+  GrpcCode.FailedPrecondition,
+  "etcdserver: no replacement to abandon; none was started, or the new member has already become a voter",
 );
 export const ErrReplacedNotVoter = defineError(
   "ErrReplacedNotVoter",
@@ -391,6 +396,12 @@ export const ErrReplacedRunning = defineError(
   GrpcCode.FailedPrecondition,
   "etcdserver: the member is still running at this peer URL; stop it, or give the new member another URL",
 );
+
+/** Returns the error for a repeated replacement whose new member has become a voter, and is now down. */
+export function successorDownError(successor: string): EtcdError {
+  const text = `etcdserver: the member has already been replaced by ${successor}, which is not responding`;
+  return new EtcdError(GrpcCode.FailedPrecondition, text);
+}
 
 /** Returns the error for a replacement while `member` runs etcd or an earlier release, or has not been reached yet. */
 export function replacementUnsupportedError(member: string, isReached: boolean): EtcdError {

@@ -83,6 +83,9 @@ export class ClusterView implements Membership {
   get voters(): readonly Member[] {
     return [...this.#members.values()].filter(({ isLearner }) => !isLearner);
   }
+  get learnerCount(): number {
+    return this.#members.size - this.voters.length;
+  }
 
   /** Replaces the membership. Members that are no longer listed are recorded as removed. */
   setMembers(members: readonly Member[]): void {

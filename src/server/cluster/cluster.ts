@@ -21,12 +21,14 @@ import { Barriers } from "../requests/barriers.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
 import { ClusterVersions } from "./cluster-versions.js";
 import { ClusterView, type ClusterState } from "./cluster-view.js";
-import { ConfChanges } from "./conf-changes.js";
+import { ConfChanges, type ConfChangeDone } from "./conf-changes.js";
 import { Downgrades } from "./downgrades.js";
 import { LeaderCalls } from "../requests/leader-calls.js";
 import { LeaderTransfer } from "./leader-transfer.js";
 import { Reconfiguration } from "./reconfiguration.js";
 import { Bids } from "../priority/bids.js";
+import { Readiness } from "./readiness.js";
+import { Replacements } from "./replacements.js";
 import { Replacer } from "./replacer.js";
 import type { Pauses } from "../raft/pauses.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
@@ -56,6 +58,8 @@ export class Cluster implements TimeoutErrorSource {
   readonly leaderCalls: LeaderCalls;
   readonly barriers: Barriers;
   readonly reconfiguration: Reconfiguration;
+  readonly replacements: Replacements;
+  readonly readiness: Readiness;
   readonly bids: Bids;
   readonly transfer: LeaderTransfer;
   readonly versions: ClusterVersions;
@@ -74,13 +78,15 @@ export class Cluster implements TimeoutErrorSource {
     this.view = new ClusterView(identity.memberId, state, config.serveAsLearner);
     const electionMs = config.electionTimeout;
     const timeoutMs = requestTimeoutMs(config);
-    const common = { ...options, localId: identity.memberId, view: this.view, electionMs, timeoutMs };
+    const learnersMax = config.maxLearners;
+    const common = { ...options, localId: identity.memberId, view: this.view, electionMs, timeoutMs, learnersMax };
     this.leaderCalls = new LeaderCalls(common);
     this.barriers = new Barriers(common);
     this.#confChanges = new ConfChanges(common);
     this.bids = new Bids(common);
     this.transfer = new LeaderTransfer({ ...common, bids: this.bids });
-    this.#replacer = new Replacer(common, batches);
+    this.readiness = new Readiness({ ...common, clusterId: identity.clusterId });
+    this.#replacer = new Replacer({ ...common, readiness: this.readiness }, batches);
     const { barriers, leaderCalls } = this;
     this.reconfiguration = new Reconfiguration({
       ...common,
@@ -88,8 +94,9 @@ export class Cluster implements TimeoutErrorSource {
       leaderCalls,
       confChanges: this.#confChanges,
       strict: config.strictReconfigCheck,
-      learnersMax: config.maxLearners,
     });
+    const { reconfiguration } = this;
+    this.replacements = new Replacements({ ...common, confChanges: this.#confChanges, reconfiguration });
     this.versions = new ClusterVersions({ ...common, barriers, downgradeCheckMs: config.downgradeCheckTime });
     this.downgrades = new Downgrades({ ...common, barriers });
   }
@@ -101,6 +108,11 @@ export class Cluster implements TimeoutErrorSource {
   syncMembership(): void {
     this.#options.network.setMembers(this.view.transportPeers);
     if (this.view.removed.has(this.#options.identity.memberId)) this.#options.removed();
+  }
+
+  /** Whether a peer runs etcd, or has not shown since this member's start that it does not. */
+  get mayBeMixed(): boolean {
+    return this.view.others.some(({ id }) => this.#options.network.supportsReplacement(id) !== true);
   }
 
   /** Called when a leader is elected or lost. */
@@ -126,6 +138,7 @@ export class Cluster implements TimeoutErrorSource {
     this.barriers.tick();
     this.downgrades.tick();
     this.transfer.tick(stalledMs);
+    this.readiness.tick();
     this.#replacer.tick();
     this.versions.tick(this.#options.nowMs());
     if (this.#options.config.rejoinAfterLoss) this.#requestPromotion(this.#options.nowMs());
@@ -140,10 +153,12 @@ export class Cluster implements TimeoutErrorSource {
     if (this.view.local?.isLearner !== true || raft.leader === none || nowMs < this.#nextPromotionMs) return;
     if (this.reconfiguration.isPartOfReplacement(identity.memberId)) return;
     this.#nextPromotionMs = Number.POSITIVE_INFINITY;
-    this.reconfiguration.promote(identity.memberId, ({ error }) => {
+    const done: ConfChangeDone = ({ error }) => {
       this.#nextPromotionMs = this.#options.nowMs() + promotionRetryMs;
       if (error !== null) logger.info("this member is not yet promoted to a voter", { reason: error.message });
-    });
+    };
+    // An etcd leader checks only that this member has stored the Raft log.
+    this.reconfiguration.afterCatchUp(done, () => this.reconfiguration.promote(identity.memberId, done));
   }
 
   /**
@@ -163,9 +178,13 @@ export class Cluster implements TimeoutErrorSource {
         this.view.setMembers(event.members);
         this.#replacer.jointChangeApplied(event.index);
         break;
-      case "members":
+      case "members": {
+        // See `MembershipStore.setAttributes`.
+        const isAdded = event.members.length > this.view.members.size;
         this.view.setMembers(event.members);
+        if (isAdded) this.syncMembership();
         break;
+      }
       case "clusterVersion":
         this.view.version = event.version;
         this.versions.versionApplied();

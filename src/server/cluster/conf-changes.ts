@@ -14,7 +14,7 @@ import type { RaftLoop } from "../raft/raft-loop.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
 import type { Requests } from "../requests/requests.js";
 
-/** A configuration change to propose. `context` is the member's JSON encoding, or empty for a removal. */
+/** A configuration change to propose. `context` is the member's JSON encoding, or empty for a plain removal. */
 export interface ConfChangeProposal {
   readonly type: ConfChangeType;
   readonly nodeId: bigint;
@@ -34,6 +34,9 @@ export type ConfChangeDone = (outcome: ConfChangeOutcome) => void;
 
 /** Stops waiting for an outcome. A change that has already been proposed is not withdrawn. */
 export type CancelWait = () => void;
+
+export const noopCancel: CancelWait = () => {};
+export const rejected = (error: EtcdError): ConfChangeOutcome => ({ members: null, error });
 
 /** The names of raftpb.ConfChangeType, indexed by value. */
 const typeNames = ["ConfChangeAddNode", "ConfChangeRemoveNode", "ConfChangeUpdateNode", "ConfChangeAddLearnerNode"];

@@ -8,12 +8,12 @@ interface RecordedRequest {
   readonly respond: (respond: PeerRpcResponse) => void;
 }
 
-export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsReplacement"> {
+export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsReplacement" | "supportsConditions"> {
   /** Requests that the test has not responded to yet. */
   readonly pending: RecordedRequest[] = [];
   /** The time since which each peer has been connected, by member ID. */
   readonly active = new Map<bigint, number>();
-  /** Whether each peer that has ever connected supports replacement, by member ID. */
+  /** Whether each peer that has ever connected supports replacement and conditions, by member ID. */
   readonly support = new Map<bigint, boolean>();
   readonly #onRequest: ((request: RecordedRequest) => void) | undefined;
 
@@ -31,6 +31,10 @@ export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest
 
   supportsReplacement(id: bigint): boolean | null {
     return this.support.get(id) ?? null;
+  }
+
+  supportsConditions(id: bigint): boolean {
+    return this.support.get(id) === true;
   }
 
   activeSince(id: bigint): number | null {

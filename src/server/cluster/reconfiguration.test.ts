@@ -1,8 +1,8 @@
-/** Tests etcd's strict reconfiguration checks, with a fake Raft node, apply thread and peers. */
+/** Tests the checks of membership changes and replacements, with a fake Raft node, apply thread and peers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
-import type { Member } from "../../state/membership/index.js";
+import { parseConfChangeContext, successorIdOf, type Member } from "../../state/membership/index.js";
 import type { MemberProgress } from "../../raft/index.js";
 import type { Barriers } from "../requests/barriers.js";
 import { FakePeers } from "./fake-peers.test-support.js";
@@ -10,6 +10,7 @@ import { ClusterView } from "./cluster-view.js";
 import type { ConfChangeDone, ConfChangeProposal } from "./conf-changes.js";
 import { LeaderCalls } from "../requests/leader-calls.js";
 import { Reconfiguration } from "./reconfiguration.js";
+import { Replacements } from "./replacements.js";
 
 const member = (id: bigint, fields: Partial<Member> = {}): Member => ({
   id,
@@ -28,19 +29,28 @@ class Harness {
   readonly matches = new Map<bigint, number>([[1n, 100]]);
   readonly proposed: { change: ConfChangeProposal; done: ConfChangeDone }[] = [];
   readonly results: string[] = [];
-  readonly #members: readonly Member[];
+  readonly view: ClusterView;
 
   constructor(members: readonly Member[]) {
-    this.#members = members;
+    const downgrade = { enabled: false, targetVersion: "" };
+    this.view = new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade });
   }
 
   readonly recordResult: ConfChangeDone = ({ error }) =>
     void this.results.push(error?.message.replace("etcdserver: ", "") ?? "ok");
 
+  propose(change: ConfChangeProposal, done: ConfChangeDone): () => void {
+    this.proposed.push({ change, done });
+    return () => {};
+  }
+
+  get replacements(): Replacements {
+    const { view, peers: network, subject: reconfiguration } = this;
+    return new Replacements({ localId: 1n, learnersMax: 1, view, network, confChanges: this, reconfiguration });
+  }
+
   get subject(): Reconfiguration {
-    const downgrade = { enabled: false, targetVersion: "" };
-    const state = { members: this.#members, removedMembers: [], clusterVersion: "3.7.0", downgrade };
-    const view = new ClusterView(1n, state);
+    const { view } = this;
     const nowMs = (): number => this.now;
     const progress = [...this.matches].map(([id, match]): MemberProgress => {
       return { id, match, next: match + 1, mode: "pipelining", isLearner: false, isActive: true };
@@ -59,12 +69,7 @@ class Harness {
       nowMs,
       wallMs: nowMs,
       logger: silentLogger,
-      confChanges: {
-        propose: (change, done) => {
-          this.proposed.push({ change, done });
-          return () => {};
-        },
-      },
+      confChanges: this,
       raft,
     });
   }
@@ -230,8 +235,80 @@ test("without strict checks, any of several voters may be removed", () => {
   assert.deepEqual([harness.results, harness.proposed.length], [[], 1]);
 });
 
-test("does not remove a member for a replacement at its address if there is no room for the learner", () => {
-  const harness = new Harness([...three, member(4n, { isLearner: true })]);
-  harness.subject.replace(3n, ["http://m3:1"], harness.recordResult);
-  assert.deepEqual([harness.results, harness.proposed], [["too many learner members in cluster"], []]);
+const tooMany = "too many learner members in cluster";
+const replica = member(4n, { isLearner: true });
+const contextOf = (harness: Harness) => parseConfChangeContext(harness.proposed.at(-1)!.change.context);
+
+/** Returns a harness whose peers with these IDs are healthy, and run this release. */
+function withPeers(members: readonly Member[], ...ids: bigint[]): Harness {
+  const harness = new Harness(members);
+  for (const id of ids) {
+    harness.peers.active.set(id, 0);
+    harness.peers.support.set(id, true);
+  }
+  return harness;
+}
+
+function replace(harness: Harness, ID: bigint, url: string, inPlace = false): void {
+  harness.replacements.start({ ID, peerURLs: [url], inPlace }, harness.recordResult);
+}
+
+test("checks the limit of learners before proposing, and states it in the entry", () => {
+  const harness = withPeers([...three, replica], 2n, 3n);
+  add(true)(harness);
+  assert.equal(contextOf(harness).maxLearners, 1);
+  assert.match(harness.proposed[0]!.change.validate!()!.message, /too many learner/);
+});
+
+test("removes no member for a replacement or a rejoin if a peer would reject the learner", () => {
+  const harness = new Harness([...three, replica]);
+  replace(harness, 3n, "http://m3:1");
+  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  assert.deepEqual([harness.results, harness.proposed], [[tooMany, tooMany], []]);
+});
+
+test("a read replica, even one that is down, prevents neither a replacement nor a rejoin", () => {
+  const harness = withPeers([...three, replica], 2n);
+  replace(harness, 3n, "http://n:1");
+  assert.ok(contextOf(harness).maxLearners! >= 2);
+  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  const members = [member(1n), member(2n), replica];
+  harness.view.setMembers(members);
+  harness.proposed[1]!.done({ members, error: null });
+  assert.deepEqual([harness.results, harness.proposed[2]!.change.validate!()], [[], null]);
+});
+
+test("a repeated replacement of a removed member accepts only its own successor, and only while that runs", () => {
+  const url = "http://n:1";
+  const successor = member(successorIdOf(3n, [url], new Set()), { peerURLs: [url] });
+  const harness = withPeers(three, 2n);
+  harness.view.setMembers([member(1n), member(2n), successor, replica]);
+  for (const each of ["http://m2:1", "http://m4:1", "http://unused:1", url]) replace(harness, 3n, each);
+  assert.match(harness.results.pop()!, /already been replaced by \w+, which is not responding/);
+  assert.deepEqual(harness.results.splice(0), Array(3).fill("member not found"));
+  harness.peers.active.set(successor.id, 0);
+  replace(harness, 3n, url);
+  assert.deepEqual([harness.results, harness.proposed], [["ok"], []]);
+});
+
+test("continues a replacement in place that was interrupted after the removal", () => {
+  const harness = withPeers(three, 2n);
+  harness.view.setMembers(three.slice(0, 2));
+  replace(harness, 3n, "http://m3:1", true);
+  assert.equal(contextOf(harness).member.id, successorIdOf(3n, ["http://m3:1"], new Set()));
+});
+
+test("abandons a replacement only while the new member is a learner", () => {
+  const old = member(3n, { replacedBy: 4n });
+  const harness = withPeers([member(1n), member(2n), old, replica], 2n, 3n, 4n);
+  harness.isLeader = false;
+  harness.replacements.abandon(3n, harness.recordResult);
+  const { nodeId, validate } = harness.proposed[0]!.change;
+  assert.deepEqual([nodeId, contextOf(harness).onlyIfLearner, validate!()], [4n, true, null]);
+  harness.peers.support.set(2n, false);
+  assert.match(validate!()!.message, /not leader/, "that peer would ignore the condition");
+  harness.view.setMembers([member(1n), member(2n), member(4n)]);
+  assert.match(validate!()!.message, /no replacement to abandon/);
+  harness.replacements.abandon(3n, harness.recordResult);
+  assert.match(harness.results.join(), /no replacement to abandon/);
 });

@@ -10,31 +10,31 @@ import {
   ErrMemberBadUrls,
   ErrMemberNotEnoughStarted,
   ErrMemberNotFound,
-  ErrReplacedNotVoter,
-  ErrReplacedRunning,
+  ErrNoReplacement,
+  ErrNotLeader,
   ErrReplacementInProgress,
-  ErrTooManyLearners,
   ErrUnhealthy,
-  replacementUnsupportedError,
   type EtcdError,
 } from "../../proto/errors/index.js";
 import type { Logger } from "../../platform/base/index.js";
 import {
+  formatContext,
   formatMember,
   formatPromoteContext,
-  formatReplaceContext,
   memberIdOf,
   memberIdText,
   parsePeerUrls,
   quorumOf,
+  validateConfChange,
   type Member,
+  type Replacement,
 } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { RaftNode } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { ClusterView } from "./cluster-view.js";
-import type { ConfChangeDone, ConfChangeOutcome, ConfChanges, CancelWait } from "./conf-changes.js";
+import { noopCancel, rejected, type ConfChangeDone, type ConfChangeOutcome, type ConfChanges, type CancelWait } from "./conf-changes.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
 import { ConfChangeType } from "../../proto/index.js";
 
@@ -43,8 +43,6 @@ const healthMs = 5000;
 /** Fraction of the leader's log that a learner must have before it can be promoted. */
 const learnerReadyFraction = 0.9;
 
-const noopCancel: CancelWait = () => {};
-
 interface ReconfigurationOptions {
   readonly localId: bigint;
   /** --strict-reconfig-check. */
@@ -52,7 +50,7 @@ interface ReconfigurationOptions {
   /** --max-learners. */
   readonly learnersMax: number;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsReplacement">;
+  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsConditions">;
   readonly barriers: Barriers;
   readonly leaderCalls: LeaderCalls;
   readonly nowMs: () => number;
@@ -64,9 +62,7 @@ interface ReconfigurationOptions {
 }
 
 /** Receives the outcome of an addition, with the new member. */
-type AddDone = (outcome: ConfChangeOutcome, added: Member | null) => void;
-
-const rejected = (error: EtcdError): ConfChangeOutcome => ({ members: null, error });
+export type AddDone = (outcome: ConfChangeOutcome, added: Member | null) => void;
 
 export class Reconfiguration {
   readonly #options: ReconfigurationOptions;
@@ -81,41 +77,42 @@ export class Reconfiguration {
   /** Adds a member with the given peer URLs. `done` also receives the new member. */
   add(peerURLs: readonly string[], isLearner: boolean, done: AddDone): CancelWait {
     const urls = parsePeerUrls(peerURLs);
-    if (urls === null) return this.#reject((outcome) => done(outcome, null), new ErrMemberBadUrls());
-    const member = this.#newMember(urls, isLearner);
-    const { id } = member;
-    const validate = (): EtcdError | null => (this.#options.strict ? this.#validateAdd(isLearner) : null);
-    const error = validate();
-    if (error !== null) return this.#reject((outcome) => done(outcome, member), error, "member add", id);
-    const type = isLearner ? ConfChangeType.AddLearnerNode : ConfChangeType.AddNode;
-    const context = formatMember(member);
-    return this.#options.confChanges.propose({ type, nodeId: id, context, validate }, (outcome) =>
-      done(outcome, member),
-    );
+    if (urls === null) return this.reject((outcome) => done(outcome, null), new ErrMemberBadUrls());
+    const member = this.newMember(urls, isLearner);
+    return this.addMember(member, this.#options.learnersMax, (outcome) => done(outcome, member));
   }
 
-  #newMember(peerURLs: readonly string[], isLearner: boolean): Member {
+  newMember(peerURLs: readonly string[], isLearner: boolean): Member {
     const id = memberIdOf(peerURLs, "", Math.floor(this.#options.wallMs() / 1000));
     return { id, name: "", peerURLs, clientURLs: [], isLearner };
   }
 
-  /** Starts to replace a voter, as replacement.proto describes. `Replacer` takes the remaining steps. */
-  replace(oldId: bigint, peerURLs: readonly string[], done: AddDone): CancelWait {
-    const urls = parsePeerUrls(peerURLs);
-    if (urls === null) return this.#reject((outcome) => done(outcome, null), new ErrMemberBadUrls());
-    const { barriers, view } = this.#options;
-    // An earlier or concurrent request may have added the member, whatever the outcome of this one.
-    const finish: ConfChangeDone = ({ error }) => {
-      const added = this.#successorOf(oldId, urls);
-      if (added === undefined) done(rejected(error ?? new ErrReplacementInProgress()), null);
-      else done({ members: [...view.members.values()], error: null }, added);
+  /** Adds `member`. The entry for a learner states the limit, so that no member's own flag decides its outcome. */
+  addMember(member: Member, maxLearners: number, done: ConfChangeDone): CancelWait {
+    const { confChanges, strict, view } = this.#options;
+    const { id: nodeId, isLearner } = member;
+    const checkHealth = (): EtcdError | null => (strict ? this.#validateAdd(isLearner) : null);
+    const error = checkHealth();
+    if (error !== null) return this.reject(done, error, "member add", nodeId);
+    const type = isLearner ? ConfChangeType.AddLearnerNode : ConfChangeType.AddNode;
+    const context = formatContext(member, isLearner ? { maxLearners } : {});
+    if (!isLearner) return confChanges.propose({ type, nodeId, context, validate: checkHealth }, done);
+    // An etcd member with a higher limit would accept a learner that this member rejects.
+    const validate = (): EtcdError | null => {
+      const change = { id: 0n, type, nodeId, context: { member, isPromote: false } };
+      const Rejection = validateConfChange(view, change, maxLearners);
+      return checkHealth() ?? (Rejection === null ? null : new Rejection());
     };
+    return this.afterCatchUp(done, () => confChanges.propose({ type, nodeId, context, validate }, done));
+  }
+
+  /** Calls `next` once this member knows of every change that is committed now. A failure goes to `done`. */
+  afterCatchUp(done: ConfChangeDone, next: () => CancelWait): CancelWait {
     let cancel: CancelWait | null = noopCancel;
-    barriers.linearizable((error) => {
+    this.#options.barriers.linearizable((error) => {
       if (cancel === null) return;
-      if (error !== null) done(rejected(error), null);
-      else if (this.#successorOf(oldId, urls) !== undefined) finish({ members: [], error: null });
-      else cancel = this.#startReplacement(oldId, urls, finish);
+      if (error === null) cancel = next();
+      else done(rejected(error));
     });
     return () => {
       cancel?.();
@@ -123,27 +120,16 @@ export class Reconfiguration {
     };
   }
 
-  /** Returns the member with these URLs, if it is replacing `oldId` or that has been removed. */
-  #successorOf(oldId: bigint, urls: readonly string[]): Member | undefined {
-    const { members, removed } = this.#options.view;
-    const found = [...members.values()].find(({ peerURLs }) => peerURLs.toSorted().join() === urls.toSorted().join());
-    return removed.has(oldId) || members.get(oldId)?.replacedBy === found?.id ? found : undefined;
-  }
-
-  #startReplacement(oldId: bigint, urls: readonly string[], done: ConfChangeDone): CancelWait {
-    const { confChanges, view } = this.#options;
-    const isInPlace = view.members.get(oldId)?.peerURLs.some((url) => urls.includes(url)) === true;
-    const validate = (): EtcdError | null => this.#validateReplace(oldId, isInPlace);
-    const error = validate();
-    if (error !== null) return this.#reject(done, error, "member replace", oldId);
-    if (isInPlace) {
-      // Once the removal has been proposed, the addition follows even if the caller has gone.
-      this.remove(oldId, (outcome) => (outcome.error === null ? void this.add(urls, true, done) : done(outcome)));
-      return noopCancel;
-    }
-    const learner = this.#newMember(urls, true);
-    const context = formatReplaceContext(learner, oldId);
-    return confChanges.propose({ type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate }, done);
+  /**
+   * Returns whether all peers observe the conditions in a change's context. Learners, and member `leavingId`, are
+   * exempt while they are down.
+   */
+  peersSupportConditions(leavingId?: bigint): boolean {
+    const { network, view } = this.#options;
+    return view.others.every(
+      ({ id, isLearner }) =>
+        network.supportsConditions(id) || ((isLearner || id === leavingId) && network.activeSince(id) === null),
+    );
   }
 
   isPartOfReplacement(id: bigint): boolean {
@@ -152,9 +138,11 @@ export class Reconfiguration {
   }
 
   remove(id: bigint, done: ConfChangeDone): CancelWait {
+    const { replacement } = this.#options.view;
+    if (replacement?.newId === id && replacement.stage === "catchingUp") return this.#abandon(replacement, done);
     const validate = (): EtcdError | null => this.#validateRemove(id);
     const error = validate();
-    if (error !== null) return this.#reject(done, error, "member remove", id);
+    if (error !== null) return this.reject(done, error, "member remove", id);
     return this.#options.confChanges.propose(
       { type: ConfChangeType.RemoveNode, nodeId: id, context: new Uint8Array(0), validate },
       done,
@@ -162,11 +150,25 @@ export class Reconfiguration {
   }
 
   /**
+   * Removes the new member of a replacement, which the leader may be making a voter at this moment. A follower's view
+   * can be out of date, so its entry must carry the condition that the member is still a learner.
+   */
+  #abandon({ oldId, newId }: Replacement, done: ConfChangeDone): CancelWait {
+    const { confChanges, raft, view } = this.#options;
+    const validate = (): EtcdError | null => {
+      if (view.members.get(newId)?.isLearner === false) return new ErrNoReplacement();
+      return raft.isLeader || this.peersSupportConditions(oldId) ? null : new ErrNotLeader();
+    };
+    const context = formatContext(view.members.get(newId)!, { onlyIfLearner: true });
+    return confChanges.propose({ type: ConfChangeType.RemoveNode, nodeId: newId, context, validate }, done);
+  }
+
+  /**
    * Changes a member's peer URLs, which are stored as given. Invalid URLs are rejected. etcd accepts them, and then
    * every member except the updated one panics.
    */
   update(id: bigint, peerURLs: readonly string[], done: ConfChangeDone): CancelWait {
-    if (parsePeerUrls(peerURLs) === null) return this.#reject(done, new ErrMemberBadUrls());
+    if (parsePeerUrls(peerURLs) === null) return this.reject(done, new ErrMemberBadUrls());
     const context = formatMember({ id, name: "", peerURLs, clientURLs: [], isLearner: false });
     return this.#options.confChanges.propose({ type: ConfChangeType.UpdateNode, nodeId: id, context }, done);
   }
@@ -176,12 +178,12 @@ export class Reconfiguration {
    * is forwarded because an etcd leader checks the caller's permissions again.
    */
   promote(id: bigint, done: ConfChangeDone, token?: string): CancelWait {
-    const { leaderCalls, network } = this.#options;
+    const { leaderCalls, localId, network } = this.#options;
     let cancel = noopCancel;
     const call: LeaderCall = {
       runLocally: () => (cancel = this.promoteAsLeader(id, done, () => leaderCalls.begin(call))),
       forward: (leader, retry) =>
-        network.sendRequest(leader, { topic: "promote", id, token }, (response) => {
+        network.sendRequest(leader, { topic: "promote", id, token, ...(id === localId && { ifReady: true }) }, (response) => {
           if (response === null) retry();
           else if (leaderCalls.end(call))
             done("value" in response ? { members: response.value, error: null } : rejected(response.error));
@@ -227,12 +229,13 @@ export class Reconfiguration {
   #promote(id: bigint, done: ConfChangeDone): CancelWait {
     const validate = (): EtcdError | null => this.#validatePromote(id);
     const error = validate();
-    if (error !== null) return this.#reject(done, error, "member promote", id);
+    if (error !== null) return this.reject(done, error, "member promote", id);
     const context = formatPromoteContext(id);
     return this.#options.confChanges.propose({ type: ConfChangeType.AddNode, nodeId: id, context, validate }, done);
   }
 
-  #reject(done: ConfChangeDone, error: EtcdError, operation?: string, id?: bigint): CancelWait {
+  /** Fails a request, and logs that if `operation` is given. */
+  reject(done: ConfChangeDone, error: EtcdError, operation?: string, id?: bigint): CancelWait {
     const { logger, localId } = this.#options;
     if (operation !== undefined && id !== undefined) {
       const ids = { "local-member-id": memberIdText(localId), "requested-member-id": memberIdText(id) };
@@ -250,26 +253,6 @@ export class Reconfiguration {
     const quorum = isSingle ? 1 : quorumOf(voters.length + 1);
     if (!isLearner && countStarted(voters) < quorum) return new ErrMemberNotEnoughStarted();
     return isSingle || this.#countHealthy(voters) >= quorum ? null : new ErrUnhealthy();
-  }
-
-  /** Unlike an addition, this needs no spare voter, because the size of a quorum stays the same. */
-  #validateReplace(oldId: bigint, isInPlace: boolean): EtcdError | null {
-    const { learnersMax, localId, network, view } = this.#options;
-    const old = view.members.get(oldId);
-    if (old === undefined) return new ErrMemberNotFound();
-    if (view.replacement !== null) return new ErrReplacementInProgress();
-    if (old.isLearner) return new ErrReplacedNotVoter();
-    // Found only when the addition is applied, this would come after the removal of an old member at the same address.
-    if ([...view.members.values()].filter(({ isLearner }) => isLearner).length >= learnersMax)
-      return new ErrTooManyLearners();
-    if (isInPlace) return oldId === localId || network.activeSince(oldId) !== null ? new ErrReplacedRunning() : null;
-    for (const { id, name } of view.others) {
-      const isSupported = network.supportsReplacement(id);
-      // A dead member cannot confirm anything. Should it return without support, the transport rejects it.
-      if (isSupported === true || (id === oldId && network.activeSince(id) === null)) continue;
-      return replacementUnsupportedError(name === "" ? memberIdText(id) : name, isSupported !== null);
-    }
-    return null;
   }
 
   #validateRemove(id: bigint): EtcdError | null {

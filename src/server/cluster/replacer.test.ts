@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch, EntryType } from "../../platform/base/index.js";
+import { ConfChangeType, decodeRaftConfChange } from "../../proto/index.js";
 import type { Member } from "../../state/membership/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { ClusterView } from "./cluster-view.js";
@@ -18,7 +19,7 @@ const member = (id: bigint, fields: Partial<Member> = {}): Member => ({
 
 function harness(members: readonly Member[], batches: readonly EntryBatch[] = []) {
   const calls: string[] = [];
-  const clock = { nowMs: 0 };
+  const checks: ((missingStep: string | null) => void)[] = [];
   const progress = members.map(({ id, isLearner }) => ({ id, isLearner, isActive: true, match: Number(id) }));
   const node = {
     appliedIndex: 100,
@@ -37,29 +38,51 @@ function harness(members: readonly Member[], batches: readonly EntryBatch[] = []
     // Only the parts of `RaftLoop` that a replacement uses.
     raft: raft as unknown as RaftLoop,
     requests: { flush: () => {} },
-    nowMs: () => clock.nowMs,
-    electionMs: 1000,
+    readiness: { check: (_: Member, done: (typeof checks)[number]) => void checks.push(done) },
+    learnersMax: 1,
   };
-  return { replacer: new Replacer(options, batches), calls, clock, progress, raft };
+  return { replacer: new Replacer(options, batches), calls, checks, progress, raft, view: options.view };
 }
 
-test("swaps only for a responsive learner that is less than an election timeout behind (§4.2.1)", () => {
-  const { replacer, calls, clock, progress, raft } = harness([
-    member(1n, { replacedBy: 4n }),
-    member(4n, { isLearner: true }),
-  ]);
+test("swaps only for a learner that is ready, and still responds", () => {
+  const { replacer, calls, checks, progress } = harness([member(1n, { replacedBy: 4n }), member(4n, { isLearner: true })]);
   replacer.tick();
-  Object.assign(progress[1]!, { match: 100 });
-  raft.commitIndex = 200;
-  clock.nowMs = 1001;
   replacer.tick();
-  Object.assign(progress[1]!, { match: 200, isActive: false });
-  raft.commitIndex = 300;
+  assert.equal(checks.length, 1);
+  checks.pop()!("catch up");
   replacer.tick();
+  progress[1]!.isActive = false;
+  checks.pop()!(null);
   assert.deepEqual(calls, ["require true"]);
   progress[1]!.isActive = true;
   replacer.tick();
+  checks.pop()!(null);
   assert.deepEqual(calls, ["require true", `propose type ${EntryType.ConfChangeV2}`]);
+});
+
+test("does not swap if the replacement was abandoned during the check", () => {
+  const { replacer, calls, checks, view } = harness([member(1n, { replacedBy: 4n }), member(4n, { isLearner: true })]);
+  replacer.tick();
+  view.setMembers([member(1n)]);
+  checks.pop()!(null);
+  assert.deepEqual(calls, ["require true"]);
+});
+
+test("promotes the demoted member again if its successor has been removed", (t) => {
+  const { replacer, raft } = harness([member(1n), member(2n, { replacedBy: 4n, isLearner: true })]);
+  const propose = t.mock.method(raft.node, "propose");
+  replacer.tick();
+  const { type, nodeId } = decodeRaftConfChange(propose.mock.calls[0]!.arguments[0].bytes);
+  assert.deepEqual([type, nodeId], [ConfChangeType.AddNode, 2n]);
+});
+
+test("truncates the Raft log once the learners are within the limit again", () => {
+  const replica = member(3n, { isLearner: true });
+  const { replacer, calls, view } = harness([member(1n), member(2n, { isLearner: true }), replica]);
+  assert.deepEqual(calls, []);
+  view.setMembers([member(1n), member(2n), replica]);
+  replacer.membersChanged();
+  assert.deepEqual(calls, ["cut 100"]);
 });
 
 test("a demoted leader hands over to the responsive voter with the longest Raft log, or else steps down", () => {

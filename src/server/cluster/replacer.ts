@@ -1,5 +1,5 @@
 /**
- * Completes a replacement that `Reconfiguration.replace` has started. Each step follows from the applied membership, so
+ * Completes a replacement that `Replacements.start` has started. Each step follows from the applied membership, so
  * any leader continues where its predecessor stopped. docs/internals/raft.md explains the steps.
  *
  * etcd and earlier releases cannot apply a ConfChangeV2. The transport rejects them during a replacement, and until the
@@ -11,18 +11,20 @@ import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { ConfChangeType, encodeRaftConfChange } from "../../proto/index.js";
 import { none } from "../../raft/index.js";
-import { encodeSwap } from "../../state/membership/index.js";
+import { encodeSwap, formatPromoteContext, type Replacement } from "../../state/membership/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
+import type { Readiness } from "./readiness.js";
 
 interface ReplacerOptions {
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "requireReplacement">;
   readonly raft: RaftLoop;
   readonly requests: Pick<Requests, "flush">;
-  readonly nowMs: () => number;
-  readonly electionMs: number;
+  readonly readiness: Pick<Readiness, "check">;
+  /** --max-learners. */
+  readonly learnersMax: number;
 }
 
 export class Replacer {
@@ -30,8 +32,8 @@ export class Replacer {
   /** Index of the last applied ConfChangeV2, or 0. */
   #jointIndex = 0;
   #isSupportRequired = false;
-  /** The new member has caught up if it acknowledges `index` by `deadlineMs` (thesis §4.2.1). */
-  #round = { index: 0, deadlineMs: Number.NEGATIVE_INFINITY };
+  #isChecking = false;
+  #hasExtraLearner = false;
 
   /** `batches` is the Raft log at startup. */
   constructor(options: ReplacerOptions, batches: readonly EntryBatch[]) {
@@ -56,9 +58,13 @@ export class Replacer {
     requests.flush();
   }
 
-  /** Updates which peers the transport accepts. */
+  /** Keeps the entries of a replacement from peers that cannot apply them. */
   membersChanged(): void {
-    const { network, raft, view } = this.#options;
+    const { learnersMax, network, raft, view } = this.#options;
+    // An etcd member that joins later would reject the learner that exceeded the limit. Truncating only after that
+    // learner has left or been promoted spares it a second snapshot.
+    if (this.#hasExtraLearner && view.learnerCount <= learnersMax) raft.cutUpTo(raft.node.appliedIndex);
+    this.#hasExtraLearner = view.learnerCount > learnersMax;
     const isInLog = this.#jointIndex > raft.node.log.prevIndex;
     if (isInLog && view.replacement === null) raft.cutUpTo(this.#jointIndex);
     const isRequired = isInLog || view.replacement !== null;
@@ -71,26 +77,41 @@ export class Replacer {
     this.membersChanged();
     const { raft, requests, view } = this.#options;
     const { replacement } = view;
-    if (replacement === null || !raft.isLeader || raft.node.hasPendingConfChange || raft.node.transferee !== none)
-      return;
+    if (replacement === null || !this.#mayPropose) return;
     // A leader that is demoted accepts no proposals, and its attempt to hand over has failed.
     if (view.local?.isLearner === true) raft.node.stepDown();
-    else if (replacement.stage === "demoted") {
-      const removal = { type: ConfChangeType.RemoveNode, nodeId: replacement.oldId };
-      this.#propose(EntryType.ConfChange, encodeRaftConfChange(removal));
-    } else if (replacement.stage === "catchingUp" && this.#hasCaughtUp(replacement.newId)) {
-      this.#propose(EntryType.ConfChangeV2, encodeSwap(replacement));
-    }
+    else if (replacement.stage === "demoted") this.#conclude(replacement);
+    else if (replacement.stage === "catchingUp") this.#swapIfReady(replacement);
     requests.flush();
   }
 
-  /** The leader has a quorum of the old voters. With a responsive new member, it also has one of the new voters. */
-  #hasCaughtUp(newId: bigint): boolean {
-    const { electionMs, nowMs, raft, view } = this.#options;
-    if (nowMs() > this.#round.deadlineMs) this.#round = { index: raft.commitIndex, deadlineMs: nowMs() + electionMs };
-    const learner = raft.node.progress().find(({ id }) => id === newId);
-    // A member publishes its name once it runs.
-    return learner?.isActive === true && learner.match >= this.#round.index && view.members.get(newId)?.name !== "";
+  get #mayPropose(): boolean {
+    const { isLeader, node } = this.#options.raft;
+    return isLeader && !node.hasPendingConfChange && node.transferee === none;
+  }
+
+  /** The leader has a quorum of the old voters. With a new member that is ready, it also has one of the new voters. */
+  #swapIfReady(replacement: Replacement): void {
+    const { raft, readiness, requests, view } = this.#options;
+    const { newId } = replacement;
+    const isActive = (): boolean => raft.node.progress().some((each) => each.id === newId && each.isActive);
+    if (this.#isChecking || !isActive()) return;
+    this.#isChecking = true;
+    readiness.check(view.members.get(newId)!, (missingStep) => {
+      this.#isChecking = false;
+      const isCurrent = view.replacement?.newId === newId && view.replacement.stage === "catchingUp";
+      if (missingStep !== null || !isCurrent || !this.#mayPropose || !isActive()) return;
+      this.#propose(EntryType.ConfChangeV2, encodeSwap(replacement));
+      requests.flush();
+    });
+  }
+
+  /** Removes the demoted member, or makes it a voter again if its successor has been removed in the meantime. */
+  #conclude({ oldId, newId }: Replacement): void {
+    const change = this.#options.view.members.has(newId)
+      ? { type: ConfChangeType.RemoveNode, nodeId: oldId }
+      : { type: ConfChangeType.AddNode, nodeId: oldId, context: formatPromoteContext(oldId) };
+    this.#propose(EntryType.ConfChange, encodeRaftConfChange(change));
   }
 
   /** A proposal that is refused or lost is repeated at a later tick. */

@@ -8,7 +8,7 @@ import { bufferBytes, fail, memoryBudget } from "../../platform/base/index.js";
 import type { ActiveAlarm } from "../../apply/index.js";
 import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
 import type { ConfChangeType, ConfState } from "../../proto/index.js";
-import { applyConfChange, compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
+import { applyConfChange, withLearners, compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
 import { decodeReadContext, none, type Heartbeat, type Message, type Proposal } from "../../raft/index.js";
 import { Cluster } from "../cluster/cluster.js";
 import { CorruptionChecks } from "../cluster/corruption-checks.js";
@@ -492,13 +492,13 @@ export class MemberCore implements RaftListener {
     changeType,
     nodeId,
     confState,
+    members,
   }: Extract<ApplyEvent, { type: "confChange" }>): void {
     const { node } = this.raft;
     // Raft may have accepted a snapshot with a newer configuration in the meantime.
     if (index <= node.appliedIndex) return;
-    const inForce = confStateText(
-      applyConfChange(node.confState, changeType as ConfChangeType, accepted ? nodeId : none),
-    );
+    const changed = applyConfChange(node.confState, changeType as ConfChangeType, accepted ? nodeId : none);
+    const inForce = confStateText(accepted ? withLearners(changed, members) : changed);
     const stored = confStateText(confState);
     if (inForce !== stored) fail("Raft's configuration differs from the stored one", { inForce, stored });
   }

@@ -5,7 +5,7 @@
  */
 import { Permission } from "../../apply/index.js";
 import type { Tokens } from "../../state/auth/index.js";
-import { EtcdError, ErrDiverged, ErrMemberNotFound } from "../../proto/errors/index.js";
+import { EtcdError, ErrDiverged, ErrLearnerNotReady } from "../../proto/errors/index.js";
 import { serverVersionText, type Member } from "../../state/membership/index.js";
 import type {
   PeerRpcCallback,
@@ -59,10 +59,14 @@ export class PeerService implements PeerHandler {
     },
     members: (_request, done) => done({ value: { clusterId: this.clusterId, members: this.#members } }),
     hashKv: ({ revision }, done) => this.#handleHashKv(revision, done),
-    promote: (request, done) => this.#promote(request, done),
+    promote: (request, done) => this.#promoteIfReady(request, done),
     renewLease: (request, done) => this.#options.core.peerLeases.renew(request, done),
     leaseTimeToLive: (request, done) => this.#options.core.peerLeases.timeToLive(request, done),
-    replaceMember: ({ peerURLs }, done) => this.#replace(peerURLs, done),
+    replaceMember: ({ peerURLs }, done) => 
+      this.#options.core.cluster.replacements.rejoin(peerURLs, ({ error }, added) =>
+        done(error === null ? { value: added!.id } : { error }),
+      ),
+    readiness: (request, done) => this.#options.core.cluster.readiness.report(request, (value) => done({ value })),
     maintenance: (_request, done) => this.#handleMaintenance(done),
     health: (_request, done) => this.#handleHealth(done),
     bid: ({ id, priority }, done) =>
@@ -153,6 +157,15 @@ export class PeerService implements PeerHandler {
     return members.toSorted((a, b) => (a.id < b.id ? -1 : 1));
   }
 
+  #promoteIfReady(request: PeerRpcRequest<"promote">, done: PeerRpcCallback<"promote">): void {
+    const { readiness, view } = this.#options.core.cluster;
+    const learner = view.members.get(request.id);
+    if (request.ifReady !== true || learner === undefined) return this.#promote(request, done);
+    readiness.check(learner, (missingStep) =>
+      missingStep === null ? this.#promote(request, done) : done({ error: new ErrLearnerNotReady() }),
+    );
+  }
+
   #promote({ id, token, needsAdmin = false }: PeerRpcRequest<"promote">, done: PeerRpcCallback<"promote">): void {
     const { core } = this.#options;
     const { reconfiguration } = core.cluster;
@@ -185,31 +198,10 @@ export class PeerService implements PeerHandler {
     });
   }
 
-  /**
-   * Removes the member with these peer URLs and adds a learner in its place, with the same checks as `member remove`
-   * and `member add`.
-   */
-  #replace(peerURLs: readonly string[], done: PeerRpcCallback<"replaceMember">): void {
-    const { reconfiguration, view } = this.#options.core.cluster;
-    const add = (): void => {
-      reconfiguration.add(peerURLs, true, ({ error }, added) =>
-        done(error === null ? { value: added!.id } : { error }),
-      );
-    };
-    const urls = peerURLs.toSorted().join();
-    const previous = [...view.members.values()].find((member) => member.peerURLs.toSorted().join() === urls);
-    if (previous === undefined) return add();
-    reconfiguration.remove(previous.id, ({ error }) => {
-      // An earlier attempt may already have removed it.
-      if (error === null || error instanceof ErrMemberNotFound) add();
-      else done({ error });
-    });
-  }
-
   #handleHashKv(revision: number, respond: PeerRpcCallback<"hashKv">): void {
     const { core, hashes } = this.#options;
     // A hash that differs would make the leader raise CORRUPT for the whole cluster, and keep a voter from starting.
-    if (hashes === undefined || core.cluster.view.isServingLearner) return respond(null);
+    if (hashes === undefined || core.isDiverged || core.cluster.view.isServingLearner) return respond(null);
     void hashes.hashAt(revision).then((hash) => respond(hash instanceof EtcdError ? { error: hash } : { value: hash }));
   }
 

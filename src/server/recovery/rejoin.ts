@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../../platform/base/index.js";
 import { GrpcClient } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
-import { ErrMemberNotFound, ErrUnhealthy, ErrUserEmpty } from "../../proto/errors/index.js";
+import { ErrTooManyLearners, ErrUnhealthy, ErrUserEmpty } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { ClusterMembers, PeerRpcResponse, PeerNetwork } from "../../peer/index.js";
 import { clusterRpc } from "../../proto/index.js";
@@ -21,12 +21,17 @@ const unhealthyMsMax = 30_000;
 const retryMs = 1000;
 
 /** Returns the peer URLs in a form that can be compared. */
-export const urlsOf = ({ peerURLs }: Member): string => peerURLs.toSorted().join();
+export const urlsOf = ({ peerURLs }: Pick<Member, "peerURLs">): string => peerURLs.toSorted().join();
 /** Returns whether the member has published its attributes, and so may have voted. */
 export const hasStarted = ({ name, clientURLs }: Member): boolean => name !== "" && clientURLs.length > 0;
 
 const notAMember = ({ name, peerURLs }: Member): string =>
   `the cluster does not list this member; to add it, run "etcdctl member add ${name} --learner --peer-urls ${peerURLs.join()}"`;
+
+/** Whether this process has asked for its old ID to be removed. */
+interface Removal {
+  isRequested: boolean;
+}
 
 interface Dependencies {
   readonly config: Config;
@@ -65,6 +70,7 @@ export async function replaceSelf(
   const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
   const previous = members.find((member) => urlsOf(member) === urlsOf(self));
   const failures: string[] = [];
+  const removal: Removal = { isRequested: false };
   const voters = peers.filter(({ isLearner, peerURLs }) => !isLearner && !peerURLs.some((url) => absentUrls.has(url)));
   for (const { other, url } of voters.flatMap((each) => each.clientURLs.map((one) => ({ other: each, url: one })))) {
     const client = new GrpcClient(url, changeTimeoutMs, memberClientOptions(config));
@@ -72,9 +78,9 @@ export async function replaceSelf(
       const memberId = await retryWhileUnhealthy(async () => {
         const id = await replaceAsMember(network, other, self);
         if (id !== null) return id;
-        // An unattended member must not undo its removal by an operator.
+        // With authentication, the client API could not tell this.
         if (previous === undefined && config.waitForPeers) throw new Error(notAMember(self));
-        return replaceAsClient(client, previous, self);
+        return replaceAsClient(client, self, config, removal);
       });
       const ids = {
         "former-member-id": previous && memberIdText(previous.id),
@@ -136,18 +142,20 @@ async function replaceAsMember(
  * Replaces the member through the client API and returns the new ID. With authentication enabled, this is rejected
  * unless the client certificate names an administrator.
  */
-async function replaceAsClient(
-  client: GrpcClient,
-  previous: Member | undefined,
-  { peerURLs }: Member,
-): Promise<bigint> {
+async function replaceAsClient(client: GrpcClient, self: Member, config: Config, removal: Removal): Promise<bigint> {
+  // The peer that first listed the members may have been out of date.
+  const { members } = await client.invoke(clusterRpc.MemberList, { linearizable: true });
+  const previous = members.find((each) => urlsOf(each) === urlsOf(self));
+  // An unattended member must not undo its removal by an operator.
+  if (previous === undefined && config.waitForPeers && !removal.isRequested) throw new Error(notAMember(self));
+  // etcd would accept the removal, and then reject the addition.
+  if (members.filter((each) => each.isLearner && each !== previous).length >= config.maxLearners)
+    throw new ErrTooManyLearners();
   if (previous !== undefined) {
-    await client.invoke(clusterRpc.MemberRemove, { ID: previous.id }).catch((error: unknown) => {
-      // An earlier attempt may already have removed it.
-      if (!(error instanceof ErrMemberNotFound)) throw error;
-    });
+    removal.isRequested = true;
+    await client.invoke(clusterRpc.MemberRemove, { ID: previous.ID });
   }
-  const { member } = await client.invoke(clusterRpc.MemberAdd, { peerURLs, isLearner: true });
+  const { member } = await client.invoke(clusterRpc.MemberAdd, { peerURLs: self.peerURLs, isLearner: true });
   if (member === undefined) throw new Error("MemberAdd response has no member");
   return member.ID;
 }

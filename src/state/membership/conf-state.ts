@@ -3,6 +3,7 @@
  * replacement, which enter and leave a joint configuration.
  */
 import { ConfChangeType, decodeRaftConfChangeV2, encodeRaftConfChangeV2, type ConfState } from "../../proto/index.js";
+import type { Member } from "./member.js";
 
 function without(ids: readonly bigint[], id: bigint): bigint[] {
   return ids.filter((other) => other !== id);
@@ -25,6 +26,13 @@ export function applyConfChange(state: ConfState, type: ConfChangeType, nodeId: 
     case ConfChangeType.RemoveNode:
       return { ...state, voters, learners };
   }
+}
+
+/** Returns `state` with the learners among `members` that it lacks. `MembershipStore.setAttributes` can add those. */
+export function withLearners(state: ConfState, members: readonly Member[]): ConfState {
+  const known = [...state.voters, ...state.votersOutgoing, ...state.learners];
+  const missing = members.filter(({ id, isLearner }) => isLearner && !known.includes(id)).map(({ id }) => id);
+  return { ...state, learners: missing.reduce(including, state.learners) };
 }
 
 /** raftpb.ConfChangeTransitionJointImplicit: the leader leaves the joint configuration by itself. */

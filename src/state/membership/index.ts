@@ -12,20 +12,20 @@
  *   backend.endEntry(index, term, membership.confStateBytes());
  */
 export { clusterIdOf, memberIdOf, memberIdText, type Member } from "./member.js";
-export { applyConfChange, applyJointChange, encodeSwap } from "./conf-state.js";
+export { applyConfChange, withLearners, applyJointChange, encodeSwap } from "./conf-state.js";
 export {
   formatConfState,
   formatMember,
   formatMembers,
   formatPromoteContext,
-  formatReplaceContext,
+  formatContext,
   MembershipFormatError,
   parseConfChangeContext,
   parseConfState,
   parseMember,
   parseMembers,
 } from "./member-json.js";
-export { replacementOf, type Replacement } from "./replacement.js";
+export { replacementOf, successorIdOf, type Replacement } from "./replacement.js";
 export { quorumOf, validateConfChange, type ConfChange, type Membership } from "./rules.js";
 export { MembershipStore, type DowngradeInfo } from "./membership-store.js";
 export { parsePeerUrls } from "./peer-urls.js";

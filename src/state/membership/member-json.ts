@@ -7,12 +7,20 @@
 import type { Member } from "./member.js";
 import type { ConfState } from "../../proto/index.js";
 
+/** etcd-ts extensions to the context of a ConfChange, which etcd ignores. The last two are called conditions. */
+interface ContextExtensions {
+  /** The voter that the added learner is to replace. */
+  readonly replaces?: bigint;
+  /** The limit that applies to the addition of a learner, instead of each member's own --max-learners. */
+  readonly maxLearners?: number;
+  /** Whether a removal is rejected if the member is a voter. */
+  readonly onlyIfLearner?: true;
+}
+
 /** The context of a ConfChange: the member, and whether the change promotes a learner. */
-export interface ConfChangeContext {
+export interface ConfChangeContext extends ContextExtensions {
   readonly member: Member;
   readonly isPromote: boolean;
-  /** The voter that the added learner is to replace. An etcd-ts extension, which etcd ignores. */
-  readonly replaces?: bigint;
 }
 
 /** Thrown when membership JSON from a peer or from disk is malformed. */
@@ -93,8 +101,13 @@ export function parseMembers(bytes: Uint8Array): Member[] {
 /** Parses a ConfChange's context. */
 export function parseConfChangeContext(bytes: Uint8Array): ConfChangeContext {
   const fields = asObject(parseIntegersAsText(bytes));
-  const replaces = "replaces" in fields && { replaces: asId(fields["replaces"]) };
-  return { member: memberOf(fields), isPromote: fields["isPromote"] === true, ...replaces };
+  return {
+    member: memberOf(fields),
+    isPromote: fields["isPromote"] === true,
+    ...("replaces" in fields && { replaces: asId(fields["replaces"]) }),
+    ...("maxLearners" in fields && { maxLearners: Number(fields["maxLearners"]) }),
+    ...(fields["onlyIfLearner"] === true && { onlyIfLearner: true }),
+  };
 }
 
 const escapes: Readonly<Record<string, string>> = {
@@ -143,9 +156,10 @@ export function formatMember(member: Member): Uint8Array {
   return formatMemberWith(member, member.replacedBy === undefined ? [] : [`"replacedBy":${member.replacedBy}`]);
 }
 
-/** Encodes the context of a ConfChange that adds `learner` in order to replace the voter `oldId`. */
-export function formatReplaceContext(learner: Member, oldId: bigint): Uint8Array {
-  return formatMemberWith(learner, [`"replaces":${oldId}`]);
+/** Encodes the context of a ConfChange that adds or removes `member`. */
+export function formatContext(member: Member, extensions: ContextExtensions): Uint8Array {
+  const fields = Object.entries(extensions).map(([name, value]) => `"${name}":${String(value)}`);
+  return formatMemberWith(member, fields);
 }
 
 function formatMemberWith(member: Member, extensions: readonly string[]): Uint8Array {

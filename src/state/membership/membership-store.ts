@@ -6,12 +6,12 @@
  */
 import { assert, type Logger } from "../../platform/base/index.js";
 import { Bucket, clusterVersionKey, metaKey, type Backend } from "../../storage/backend/index.js";
-import { applyConfChange, applyJointChange } from "./conf-state.js";
+import { applyConfChange, applyJointChange, withLearners } from "./conf-state.js";
 import { formatConfState, formatMember, parseConfState, parseMember } from "./member-json.js";
 import { memberIdText, type Member } from "./member.js";
 import { replacementOf } from "./replacement.js";
 import { validateConfChange, type ConfChange, type Membership } from "./rules.js";
-import type { EtcdErrorClass } from "../../proto/errors/index.js";
+import { ErrNoReplacement, ErrTooManyLearners, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";
 import { ConfChangeType, type ConfState, emptyConfState } from "../../proto/index.js";
 
@@ -27,6 +27,8 @@ class MembershipError extends Error {
   override readonly name = "MembershipError";
 }
 
+/** Number of rejected learners whose URLs are kept, in case they start all the same. */
+const overLimitMax = 16;
 const downgradeKey = Buffer.from("downgrade");
 const removedMark = Buffer.from("removed");
 /** The oldest storage schema that records its own version. */
@@ -56,6 +58,8 @@ export class MembershipStore implements Membership {
   #clusterVersion: Version | null = null;
   #storageVersion = "";
   #downgrade: DowngradeInfo = { enabled: false, targetVersion: "" };
+  /** The latest additions that were rejected for the number of learners. */
+  #overLimit: readonly ConfChange[] = [];
 
   /** Loads the membership from the backend. */
   constructor(options: MembershipStoreOptions) {
@@ -130,7 +134,7 @@ export class MembershipStore implements Membership {
    * caller must store the new `confState` with the entry.
    */
   apply(change: ConfChange): EtcdErrorClass | null {
-    const error = validateConfChange(this, change, this.#options.learnersMax);
+    const error = this.#validate(change);
     if (error !== null) {
       this.#options.logger.error("Validation on configuration change failed", {
         shouldApplyV3: true,
@@ -152,12 +156,39 @@ export class MembershipStore implements Membership {
         this.#update(change);
         break;
     }
+    this.#confState = withLearners(this.#confState, this.sortedMembers());
     return null;
+  }
+
+  #validate(change: ConfChange): EtcdErrorClass | null {
+    const { context, nodeId } = change;
+    if (context?.onlyIfLearner && this.members.get(nodeId)?.isLearner === false) return ErrNoReplacement;
+    // etcd and earlier releases state no limit. They apply their own flag to their entries, so this member must too.
+    const error = validateConfChange(this, change, context?.maxLearners ?? this.#options.learnersMax);
+    if (error === ErrTooManyLearners) this.#overLimit = [change, ...this.#overLimit].slice(0, overLimitMax);
+    return error;
+  }
+
+  /**
+   * Returns the row for a member that is running, although this member has rejected it. A peer with a higher
+   * --max-learners has then accepted it, and may promote it. It enters the ConfState with the next change.
+   */
+  #acceptLate(id: bigint): Member {
+    const change = this.#overLimit.find(({ nodeId }) => nodeId === id);
+    if (change !== undefined) this.#trackReplacement(change);
+    this.#options.logger.error("members disagreed on adding a learner; remove it, and add it again", {
+      ...this.#logFields(),
+      "member-id": memberIdText(id),
+      "max-learners": this.#options.learnersMax,
+    });
+    const peerURLs = change?.context?.member.peerURLs ?? [`http://${memberIdText(id)}.invalid:2380`];
+    return { id, name: "", peerURLs, clientURLs: [], isLearner: true };
   }
 
   /** Applies a ConfChangeV2. The caller must store the new `confState` with the entry. */
   applyJoint(data: Uint8Array): void {
-    const { learners } = (this.#confState = applyJointChange(this.#confState ?? emptyConfState, data));
+    const before = withLearners(this.#confState ?? emptyConfState, this.sortedMembers());
+    const { learners } = (this.#confState = applyJointChange(before, data));
     for (const member of this.sortedMembers()) {
       const isLearner = learners.includes(member.id);
       if (isLearner === member.isLearner) continue;
@@ -178,7 +209,7 @@ export class MembershipStore implements Membership {
       if (old?.isLearner === false) this.#save({ ...old, replacedBy: nodeId });
       return;
     }
-    // Once the old member is demoted, its removal goes ahead whatever happens to the new one.
+    // Once the old member is demoted, only its removal or its promotion ends the replacement.
     const isAbandoned =
       current.stage === "demoted"
         ? nodeId === current.oldId && type === ConfChangeType.AddNode
@@ -195,17 +226,14 @@ export class MembershipStore implements Membership {
 
   /**
    * Applies ClusterMemberAttrSet, the attributes that a member publishes. Returns false and does nothing if the member
-   * has been removed.
+   * has been removed. An unknown member is added as a learner.
    */
   setAttributes(id: bigint, name: string, clientURLs: readonly string[]): boolean {
-    const member = this.members.get(id);
-    if (member !== undefined) {
+    if (!this.removed.has(id)) {
+      const member = this.members.get(id) ?? this.#acceptLate(id);
       this.#save({ ...member, name, clientURLs: [...clientURLs] });
       return true;
     }
-    // A tool that replays a Raft log does not know --max-learners, and so may have accepted a different learner.
-    if (this.#options.localId === 0n) return false;
-    if (!this.removed.has(id)) throw new MembershipError(`cannot set attributes of unknown member ${memberIdText(id)}`);
     this.#options.logger.warn("skipped attributes update of removed member", {
       ...this.#logFields(),
       "updated-peer-id": memberIdText(id),

@@ -2,13 +2,24 @@
  * Derives the state of a replacement from the members. The old member's row names the new one from the entry that adds
  * the new member to the one that removes the old member. There is at most one replacement at a time. Pure.
  */
-import type { Member } from "./member.js";
+import { memberIdOf, type Member } from "./member.js";
 
 export interface Replacement {
   readonly oldId: bigint;
   readonly newId: bigint;
   /** The new member is a learner; both members vote, in a joint configuration; the old member is a learner. */
   readonly stage: "catchingUp" | "joint" | "demoted";
+}
+
+/**
+ * Returns the ID for the member that replaces `oldId` at these URLs. Because it is derived from both, a repeated request
+ * can tell that member from any other one at the same URLs. Abandoned attempts have used up the IDs in `removed`.
+ */
+export function successorIdOf(oldId: bigint, peerURLs: readonly string[], removed: ReadonlySet<bigint>): bigint {
+  for (let attempt = 0; ; attempt++) {
+    const id = memberIdOf(peerURLs, `replaces ${oldId}, attempt ${attempt}`);
+    if (!removed.has(id)) return id;
+  }
 }
 
 /** Returns the replacement in progress, or null. */

@@ -3,7 +3,7 @@
  * of their own, and outlast the failure of any member, so they wait without a limit unless --command-timeout is given.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { clientText, EtcdClient } from "../../client/index.js";
+import { clientText, type EtcdClient } from "../../client/index.js";
 import {
   ErrLearnerNotReady,
   ErrMemberNotFound,
@@ -13,7 +13,7 @@ import {
   EtcdError,
   GrpcCode,
 } from "../../proto/errors/index.js";
-import { clusterRpc, maintenanceRpc, replacementRpc } from "../../proto/index.js";
+import { clusterRpc, encodeMemberAddResponse, replacementRpc } from "../../proto/index.js";
 import type { Member, MemberAddResponse, MemberListResponse } from "../../proto/index.js";
 import { CommandError, ExitCode, printError } from "../cli/index.js";
 import { formatted, type Formatted } from "./display.js";
@@ -21,8 +21,6 @@ import { orFail, type Session } from "./session.js";
 
 const pollMs = 250;
 const attemptMs = 5000;
-/** Timeout of the calls that only measure progress. */
-const statusMs = 1000;
 
 const manualProcedure =
   "Replace it in separate steps: `member add --learner --promote`, then `member remove` (docs/operation.md)";
@@ -63,21 +61,22 @@ export class Join {
     // The old member cannot report the end of its own replacement, and may be the only endpoint.
     const others = this.members.flatMap((member) => (member.ID === ID ? [] : member.clientURLs));
     this.#client.endpoints = [...this.#session.endpoints, ...others];
-    if (this.#client.endpoints.length === 1 && !this.#isInPlace(ID, peerURLs))
+    const inPlace = this.#isInPlace(ID, peerURLs);
+    if (this.#client.endpoints.length === 1 && !inPlace)
       throw failure("the only endpoint is the member to replace: add the new member's client URL to --endpoints");
     return this.#repeat(async (deadline) => {
       try {
-        return await this.#client.invoke(formatted(replacementRpc.Replace), { ID, peerURLs }, { deadline });
+        return await this.#client.invoke(formatted(replacementRpc.Replace), { ID, peerURLs, inPlace }, { deadline });
       } catch (error) {
         if (error instanceof EtcdError && error.code === GrpcCode.Unimplemented)
           throw failure(`cannot replace the member in one step: ${clientText(error)}. ${manualProcedure}`);
         if (!(error instanceof ErrMemberNotFound)) throw error;
       }
-      if (!this.#isInPlace(ID, peerURLs))
+      if (!inPlace)
         throw failure(
           `member ${ID.toString(16)} not found. If it has been removed, run \`member add --learner --promote\``,
         );
-      // An earlier attempt has removed the old member, but not added the new one.
+      // An earlier attempt has removed the old member, and the endpoint's release does not know `inPlace`.
       await this.#currentMembers(deadline);
       return this.#client.invoke(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: true }, { deadline });
     });
@@ -88,16 +87,29 @@ export class Join {
     return this.members.some(({ ID, peerURLs }) => ID === id && peerURLs.some((url) => urls.includes(url)));
   }
 
-  /** Promotes the learner `newId` once it has caught up. */
+  /** Returns the member that an interrupted `member add --promote` with these arguments has added, or null. */
+  async findAdded(name: string, peerURLs: readonly string[]): Promise<Formatted<MemberAddResponse> | null> {
+    const { deadline } = this.#session;
+    const { header, members } = await orFail(
+      this.#client.invoke(clusterRpc.MemberList, { linearizable: true }, { deadline }),
+    );
+    const member = members.find((each) => each.peerURLs.toSorted().join() === peerURLs.toSorted().join());
+    if (member === undefined || (member.name !== "" && member.name !== name)) return null;
+    // A voter that is down is more likely a failed member, which the operator has forgotten to remove.
+    if (!member.isLearner && (await orFail(this.#missingStep(member, deadline))) !== "") return null;
+    return formatted(clusterRpc.MemberAdd).decode(encodeMemberAddResponse({ header, member, members }));
+  }
+
+  /** Promotes the learner `newId` once it is ready to vote. */
   async promote(newId: bigint): Promise<void> {
     await this.#repeat(async (deadline) => {
       const { added } = await this.#list(newId, deadline);
       if (!added.isLearner) return true;
-      await this.#reportProgress(added);
-      if (added.name === "") return null;
+      if (!(await this.#isReady(added, deadline))) return null;
       try {
         return await this.#client.invoke(clusterRpc.MemberPromote, { ID: newId }, { deadline });
       } catch (error) {
+        if (error instanceof ErrLearnerNotReady) this.#report(`Waiting for member ${newId.toString(16)} to catch up`);
         // In the second case, an earlier attempt has succeeded.
         if (error instanceof ErrLearnerNotReady || error instanceof ErrMemberNotLearner) return null;
         throw error;
@@ -113,7 +125,7 @@ export class Join {
       if (old === undefined && !added.isLearner) return true;
       if (old?.replacedBy !== newId)
         throw failure("another membership change has ended the replacement; check `member list`");
-      if (added.isLearner) await this.#reportProgress(added);
+      if (added.isLearner) await this.#isReady(added, deadline);
       return null;
     });
   }
@@ -132,22 +144,22 @@ export class Join {
     return { added, members };
   }
 
-  async #reportProgress({ ID, name, clientURLs }: Member): Promise<void> {
-    const member = `member ${ID.toString(16)}`;
-    if (name === "") return this.#report(`Waiting for ${member} to start`);
-    const { tls } = this.#session.security;
-    const learner = new EtcdClient({ endpoints: clientURLs, tls, token: this.#client.token });
-    const options = { deadline: performance.now() + statusMs };
-    // A member serves no calls until it has the database, and its client URLs may be unreachable from here.
-    const [own, cluster] = await Promise.all(
-      [learner, this.#client].map((client) => client.invoke(maintenanceRpc.Status, {}, options).catch(() => null)),
-    );
-    learner.close();
-    const isKnown = own?.header?.memberId === ID && cluster;
-    const progress = isKnown
-      ? `: applied ${own.raftAppliedIndex} of ${Math.max(own.raftIndex, cluster.raftIndex)} entries`
-      : "";
-    this.#report(`Waiting for ${member} to catch up${progress}`);
+  /** Returns whether the member is ready to vote, and otherwise prints what it still has to do. */
+  async #isReady(member: Member, deadline: number): Promise<boolean> {
+    const step = await this.#missingStep(member, deadline);
+    if (step) this.#report(`Waiting for member ${member.ID.toString(16)} to ${step}`);
+    return !step;
+  }
+
+  /** Returns "" if the member is ready, and null if the endpoint runs etcd or an earlier release, and cannot tell. */
+  async #missingStep({ ID, name }: Member, deadline: number): Promise<string | null> {
+    if (name === "") return "start";
+    try {
+      return (await this.#client.invoke(replacementRpc.Readiness, { ID }, { deadline })).missingStep;
+    } catch (error) {
+      if (error instanceof EtcdError && error.code === GrpcCode.Unimplemented) return null;
+      throw error;
+    }
   }
 
   #report(text: string): void {

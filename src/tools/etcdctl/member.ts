@@ -15,7 +15,7 @@ import {
 } from "../cli/index.js";
 import { parseUrls } from "../../platform/config/index.js";
 import type { MemberAddResponse } from "../../proto/index.js";
-import { clusterRpc, type Method } from "../../proto/index.js";
+import { clusterRpc, replacementRpc, type Method } from "../../proto/index.js";
 import type { Member, ResponseHeader } from "../../proto/index.js";
 import { formatted, type Display, type Formatted, type MessageFormatters, type Table } from "./display.js";
 import { consistencyFlag, isSerializable } from "./get.js";
@@ -82,7 +82,7 @@ function hexMember({ ID, name, peerURLs, clientURLs, isLearner, replacedBy }: Me
 const padded = (id: bigint): string => id.toString(16).padStart(16);
 
 const promoteFlags = {
-  promote: boolFlag("With --learner: wait until the member has started and caught up, and then promote it"),
+  promote: boolFlag("With --learner: wait until the member is ready to vote, and then promote it"),
 };
 
 const memberAddCommand = command({
@@ -113,7 +113,7 @@ A voting member counts toward the quorum at once, even before it runs. It is saf
     if (promote && !learner) throw badArguments("--promote requires --learner");
     const session = await Session.of(invocation);
     const join = promote ? await Join.of(session) : null;
-    const result = await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: learner }));
+    const result = (await join?.findAdded(name, peerURLs)) ?? (await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: learner })));
     showAdded(session.display, result, name, invocation.flags["peer-urls"]);
     if (join === null) return;
     const { header, member } = result.response;
@@ -129,7 +129,7 @@ const memberReplaceCommand = command({
   long: `Exchanges a voter for a new member, without weakening the quorum.
 
 Prints the variables with which to start the new member, and waits until it has taken the place of the old one. If the
-command is interrupted, repeat it. To abandon the replacement, remove the new member while it is a learner.`,
+command is interrupted, repeat it.`,
   examples: {
     "Move a member to another host":
       "etcdctl member replace 228e68954c87727d --name n4 --peer-urls http://10.0.0.4:2380",
@@ -138,10 +138,12 @@ command is interrupted, repeat it. To abandon the replacement, remove the new me
   flags: {
     "peer-urls": peerUrlsFlag,
     name: stringFlag("Name of the new member in the printed variables. Default: the name of the old member"),
+    abandon: boolFlag("Keep the old member and remove the new one, unless that already votes. Needs no other flag"),
   },
   run: async (invocation) => {
     const { args, flags } = invocation;
     const oldId = memberIdArgument(args);
+    if (flags.abandon) return changeMember(invocation, replacementRpc.Abandon, { ID: oldId }, "kept in");
     const peerURLs = peerUrlsOf(flags["peer-urls"]);
     const session = await Session.of(invocation);
     const join = await Join.of(session);

@@ -23,7 +23,7 @@ const linesOf = (output: string): Set<string> =>
       .replaceAll(/\/\/[\d.]+(?=\.\d:)/g, "//NET")
       .replace(/(?<=CLUSTER=").*(?=")/, (members) => members.split(",").toSorted().join())
       .split("\n")
-      .filter((line) => !/^Retrying|to catch up/.test(line)),
+      .filter((line) => !/^Retrying|to (catch up|respond|reach)/.test(line)),
   );
 
 const skip = process.platform === "linux" ? false : "needs several loopback addresses";

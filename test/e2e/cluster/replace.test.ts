@@ -40,7 +40,7 @@ async function etcdutl(...args: string[]): Promise<string> {
 const soleVoter = ({ name }: ClusterMember): RegExp => new RegExp(`^\\w+, started, ${name}, \\S+ \\S+ false\\n$`);
 
 test("only root replaces a member, one at a time, and can abandon, resume and repeat that", async (t) => {
-  const [cluster, old] = await start(t, [ourCommand()], ["--bcrypt-cost=4", "--max-learners=2"]);
+  const [cluster, old] = await start(t, [ourCommand()], ["--bcrypt-cost=4"]);
   const oldId = await hexId(old);
   const [abandoned, added] = [await spareMember(cluster), await spareMember(cluster)];
   for (const line of [
@@ -66,7 +66,7 @@ test("only root replaces a member, one at a time, and can abandon, resume and re
   const list = await etcdctl(old, root, "member", "list");
   assert.match(list, new RegExp(`^${oldId}, started \\(being replaced\\), `, "m"));
   assert.match(list, new RegExp(`^${id}, unstarted \\(replacing ${oldId}\\), `, "m"));
-  await etcdctl(old, root, "member", "remove", id);
+  assert.match(await etcdctl(old, root, "member", "replace", oldId, "--abandon"), /kept in cluster/);
   await first.fails(/has been removed/);
   assert.match(await etcdctl(old, root, "member", "list"), soleVoter(old));
 
@@ -89,6 +89,7 @@ test("only root replaces a member, one at a time, and can abandon, resume and re
   await proxy.waitForLog("started gRPC proxy");
   await new ReplaceCommand(cluster, oldId, added, [`--endpoints=${proxyEndpoint}`, root]).fails(/is a proxy/);
   await replace(added, [root], oldId, added).succeeds();
+  assert.match(await etcdctl(added, root, "member", "replace", oldId, "--abandon"), /no replacement to abandon/);
   await replace(abandoned, [root], oldId, added).fails(/not found/);
   assert.match(await etcdctl(added, root, "member", "list"), soleVoter(added));
   assert.equal(await etcdctl(added, root, "get", "kept"), "kept\nvalue\n");
@@ -141,18 +142,19 @@ test("a joint configuration survives a restart and --force-new-cluster, and is n
   await until(async () => soleVoter(added).test(await etcdctl(added, "member", "list")), "one member remains");
   assert.equal(await added.get("kept"), "value");
 
-  // This is the state in which an interrupted replacement at the same address leaves the cluster.
+  // This is the state in which an interrupted `member add --promote` leaves the cluster.
   cluster.members[0] = added;
   const learner = await cluster.addLearner(ourCommand());
-  network.cut(added.peerUrl, learner.peerUrl);
-  for (let i = 0; i < 10; i++) await added.put("later", "value");
-  const resumed = new ReplaceCommand(cluster, oldId, learner, [endpointsFlag([added])]);
-  await until(
-    () => /to catch up: applied \d+ of \d+ entries/.test(resumed.output),
-    () => `progress: ${resumed.output}`,
-  );
-  network.heal();
-  await resumed.succeeds();
+  await new ReplaceCommand(cluster, oldId, learner, [endpointsFlag([added])]).fails(/not found/);
+  const add = ["member", "add", learner.name, "--learner", "--promote", `--peer-urls=${learner.peerUrl}`];
+  await learner.member!.kill();
+  await until(async () => {
+    const output = await etcdctl(added, ...add, "--command-timeout=2s");
+    assert.doesNotMatch(output, /promoted/);
+    return output.includes("to respond at its peer URL");
+  }, "the command says what it waits for");
+  learner.relaunch();
+  for (let run = 0; run < 2; run++) assert.match(await etcdctl(added, ...add), /promoted in cluster/);
 });
 
 test("etcd members prevent a replacement, are kept out during one, and can join or take over after it", async (t) => {

@@ -1,0 +1,173 @@
+/**
+ * Handles the requests that start or abandon the replacement of a member, as replacement.proto describes, and those of
+ * members that rejoin. `Replacer` takes the remaining steps of a replacement.
+ *
+ * Thread: main.
+ */
+import type { PeerNetwork } from "../../peer/index.js";
+import {
+  ErrMemberBadUrls,
+  ErrMemberNotFound,
+  ErrNoReplacement,
+  ErrReplacedNotVoter,
+  ErrReplacedRunning,
+  ErrReplacementInProgress,
+  ErrTooManyLearners,
+  replacementUnsupportedError,
+  successorDownError,
+  type EtcdError,
+} from "../../proto/errors/index.js";
+import { ConfChangeType, type ReplaceRequest } from "../../proto/index.js";
+import {
+  formatContext,
+  memberIdText,
+  parsePeerUrls,
+  successorIdOf,
+  type Member,
+} from "../../state/membership/index.js";
+import type { ClusterView } from "./cluster-view.js";
+import { noopCancel, rejected, type CancelWait, type ConfChangeDone, type ConfChanges } from "./conf-changes.js";
+import type { AddDone, Reconfiguration } from "./reconfiguration.js";
+
+interface ReplacementsOptions {
+  readonly localId: bigint;
+  /** --max-learners. */
+  readonly learnersMax: number;
+  readonly view: ClusterView;
+  readonly network: Pick<PeerNetwork, "activeSince" | "supportsReplacement">;
+  readonly confChanges: Pick<ConfChanges, "propose">;
+  readonly reconfiguration: Reconfiguration;
+}
+
+export class Replacements {
+  readonly #options: ReplacementsOptions;
+
+  constructor(options: ReplacementsOptions) {
+    this.#options = options;
+  }
+
+  start({ ID: oldId, peerURLs, inPlace }: ReplaceRequest, done: AddDone): CancelWait {
+    const { reconfiguration, view } = this.#options;
+    const fail: ConfChangeDone = (outcome) => done(outcome, null);
+    const urls = parsePeerUrls(peerURLs);
+    if (urls === null) return reconfiguration.reject(fail, new ErrMemberBadUrls());
+    // An earlier or concurrent request may have added the member, whatever the outcome of this one.
+    const finish = ({ error }: { readonly error: EtcdError | null }): void => {
+      const added = this.#successorOf(oldId, urls);
+      if (added === undefined) fail(rejected(error ?? new ErrReplacementInProgress()));
+      else if (added.isLearner || view.members.has(oldId) || this.#isRunning(added.id))
+        done({ members: [...view.members.values()], error: null }, added);
+      else fail(rejected(successorDownError(memberIdText(added.id))));
+    };
+    return reconfiguration.afterCatchUp(fail, () => {
+      if (this.#successorOf(oldId, urls) !== undefined) finish({ error: null });
+      else if (inPlace && view.removed.has(oldId)) this.#addLearner(this.#newSuccessor(oldId, urls), finish);
+      else return this.#begin(oldId, this.#newSuccessor(oldId, urls), finish);
+      return noopCancel;
+    });
+  }
+
+  /** Removes the learner that is to replace member `oldId`, unless it has become a voter. */
+  abandon(oldId: bigint, done: ConfChangeDone): CancelWait {
+    const { reconfiguration, view } = this.#options;
+    return reconfiguration.afterCatchUp(done, () => {
+      const { replacement } = view;
+      if (replacement?.oldId === oldId && replacement.stage === "catchingUp")
+        return reconfiguration.remove(replacement.newId, done);
+      return reconfiguration.reject(done, new ErrNoReplacement());
+    });
+  }
+
+  /** Removes the member with these peer URLs, which has lost its data, and adds a learner in its place. */
+  rejoin(peerURLs: readonly string[], done: AddDone): void {
+    const { reconfiguration } = this.#options;
+    const urls = parsePeerUrls(peerURLs);
+    if (urls === null) return done(rejected(new ErrMemberBadUrls()), null);
+    const learner = reconfiguration.newMember(urls, true);
+    const finish: ConfChangeDone = (outcome) => done(outcome, learner);
+    const previous = this.#memberAt(urls);
+    if (previous === undefined) this.#addLearner(learner, finish);
+    else if (previous.isLearner || this.#hasRoom(previous.id)) this.#replaceInPlace(previous.id, learner, finish);
+    else finish(rejected(new ErrTooManyLearners()));
+  }
+
+  #begin(oldId: bigint, learner: Member, done: ConfChangeDone): CancelWait {
+    const { confChanges, reconfiguration, view } = this.#options;
+    const isInPlace = view.members.get(oldId)?.peerURLs.some((url) => learner.peerURLs.includes(url)) === true;
+    const validate = (): EtcdError | null => this.#validate(oldId, isInPlace);
+    const error = validate();
+    if (error !== null) return reconfiguration.reject(done, error, "member replace", oldId);
+    if (isInPlace) {
+      this.#replaceInPlace(oldId, learner, done);
+      return noopCancel;
+    }
+    const context = formatContext(learner, { replaces: oldId, maxLearners: this.#learnersMax(oldId) });
+    return confChanges.propose({ type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate }, done);
+  }
+
+  /** Once the removal has been proposed, the addition follows even if the caller has gone. */
+  #replaceInPlace(oldId: bigint, learner: Member, done: ConfChangeDone): void {
+    this.#options.reconfiguration.remove(oldId, (outcome) => {
+      // An earlier attempt may already have removed the old member.
+      if (outcome.error === null || (outcome.error as object) instanceof ErrMemberNotFound)
+        this.#addLearner(learner, done);
+      else done(outcome);
+    });
+  }
+
+  #addLearner(learner: Member, done: ConfChangeDone): void {
+    this.#options.reconfiguration.addMember(learner, this.#learnersMax(), done);
+  }
+
+  /** Unlike an addition, this needs no spare voter, because the size of a quorum stays the same. */
+  #validate(oldId: bigint, isInPlace: boolean): EtcdError | null {
+    const { network, view } = this.#options;
+    const old = view.members.get(oldId);
+    if (old === undefined) return new ErrMemberNotFound();
+    if (view.replacement !== null) return new ErrReplacementInProgress();
+    if (old.isLearner) return new ErrReplacedNotVoter();
+    if (!this.#hasRoom(oldId)) return new ErrTooManyLearners();
+    if (isInPlace) return this.#isRunning(oldId) ? new ErrReplacedRunning() : null;
+    for (const { id, name, isLearner } of view.others) {
+      const isSupported = network.supportsReplacement(id);
+      // The quorum does not need these members. Should one return without support, the transport rejects it.
+      if (isSupported === true || ((id === oldId || isLearner) && !this.#isRunning(id))) continue;
+      return replacementUnsupportedError(name === "" ? memberIdText(id) : name, isSupported !== null);
+    }
+    return null;
+  }
+
+  /** Returns the limit for a learner that takes a voter's place. Read replicas must not prevent such a repair. */
+  #learnersMax(oldId?: bigint): number {
+    const { learnersMax, reconfiguration, view } = this.#options;
+    if (!reconfiguration.peersSupportConditions(oldId)) return learnersMax;
+    // Every voter could be replaced at once, so the limit cannot reject one of two members that rejoin together.
+    return Math.max(learnersMax, view.members.size + 1);
+  }
+
+  #hasRoom(oldId: bigint): boolean {
+    return this.#options.view.learnerCount < this.#learnersMax(oldId);
+  }
+
+  #isRunning(id: bigint): boolean {
+    return id === this.#options.localId || this.#options.network.activeSince(id) !== null;
+  }
+
+  #newSuccessor(oldId: bigint, urls: readonly string[]): Member {
+    const { reconfiguration, view } = this.#options;
+    return { ...reconfiguration.newMember(urls, true), id: successorIdOf(oldId, urls, view.removed) };
+  }
+
+  /** Returns the member with these URLs, if it is replacing `oldId` or has done so. */
+  #successorOf(oldId: bigint, urls: readonly string[]): Member | undefined {
+    const { members, removed } = this.#options.view;
+    const id = removed.has(oldId) ? successorIdOf(oldId, urls, removed) : members.get(oldId)?.replacedBy;
+    const found = this.#memberAt(urls);
+    return found?.id === id ? found : undefined;
+  }
+
+  #memberAt(urls: readonly string[]): Member | undefined {
+    const members = [...this.#options.view.members.values()];
+    return members.find(({ peerURLs }) => peerURLs.toSorted().join() === urls.toSorted().join());
+  }
+}
