@@ -14,11 +14,14 @@ const localFileBytesMax = 4 << 20;
 /** Returns a function that starts rebuilds. `startJob` passes the job's port to the pool. */
 export function createRebuildStarter(startJob: (init: RebuildInit, port: MessagePort) => void): StartRebuild {
   return (init, purpose) => {
-    const isLocal = purpose === "defragment" && statSync(init.dbPath).size <= localFileBytesMax;
-    const { port1, port2 } = new MessageChannel();
-    if (isLocal) serveRebuild(init, port2);
-    else startJob(init, port2);
-    return new RebuildClient(port1);
+    const startWith = (start: typeof startJob): MessagePort => {
+      const { port1, port2 } = new MessageChannel();
+      start(init, port2);
+      return port1;
+    };
+    // Raft has already accepted the snapshot, so the member cannot continue without installing it.
+    if (purpose === "install") return new RebuildClient(startWith(startJob), () => startWith(serveRebuild));
+    return new RebuildClient(startWith(statSync(init.dbPath).size <= localFileBytesMax ? serveRebuild : startJob));
   };
 }
 
@@ -29,17 +32,22 @@ const startError = (): Error => new RebuildError("cannot start a thread to rebui
  * the job needs no handling: it has the database open, so the whole process exits.
  */
 class RebuildClient implements Rebuild {
-  readonly #port: MessagePort;
-  #pending: { resolve: () => void; reject: (error: Error) => void } | null = null;
+  #port: MessagePort;
+  #pending: { message: ToRebuild; resolve: () => void; reject: (error: Error) => void } | null = null;
   #state: "starting" | "running" | "failedToStart" = "starting";
 
-  constructor(port: MessagePort) {
-    this.#port = port;
-    port.on("message", (message: FromRebuild) => this.#onMessage(message));
-    port.once("close", () => {
+  /** If the job cannot start, `startLocally` runs it on this thread instead. */
+  constructor(port: MessagePort, startLocally?: () => MessagePort) {
+    const onMessage = (message: FromRebuild): void => this.#onMessage(message);
+    this.#port = port.on("message", onMessage).once("close", () => {
       if (this.#state !== "starting") return;
-      this.#state = "failedToStart";
-      this.#pending?.reject(startError());
+      if (startLocally === undefined) {
+        this.#state = "failedToStart";
+        this.#pending?.reject(startError());
+      } else {
+        this.#port = startLocally().on("message", onMessage);
+        if (this.#pending !== null) this.#post(this.#pending.message);
+      }
     });
   }
 
@@ -72,7 +80,7 @@ class RebuildClient implements Rebuild {
   #request(message: ToRebuild): Promise<void> {
     if (this.#state === "failedToStart") return Promise.reject(startError());
     return new Promise((resolve, reject) => {
-      this.#pending = { resolve, reject };
+      this.#pending = { message, resolve, reject };
       this.#post(message);
     });
   }

@@ -20,6 +20,7 @@ import {
 } from "../storage/backend/index.js";
 import { dictionaryOf, prepareCompressed } from "../storage/backend/compression.test-support.js";
 import { JobPool } from "./job-pool.js";
+import { createRebuildStarter } from "./rebuild-client.js";
 import type { FromRebuild } from "./rebuild-messages.js";
 import { applyEntry, crashEntries, crashEntryBytes, oldEntries } from "./rebuild-crash.test-support.js";
 import { RebuildJob } from "./rebuild-job.js";
@@ -35,13 +36,13 @@ function tempDbPath(t: TestContext): string {
   return join(temporaryDirOf(t), "db");
 }
 
-function openIn(dbPath: string, compresses = false): LmdbBackend {
+function openIn(dbPath: string, compresses = false, startRebuild = jobs.startRebuild): LmdbBackend {
   return LmdbBackend.open({
     ...lmdbBackendDefaults,
     compresses,
     dbPath,
     onFatal: (error) => assert.fail(error),
-    startRebuild: jobs.startRebuild,
+    startRebuild,
   });
 }
 
@@ -317,6 +318,18 @@ test("a kill at any step of a snapshot installation leaves either the old or the
       await backend.finishInstall(await backend.beginInstall(file), () => {});
     }
     assert.deepEqual(contentsOf(backend), expected, point);
+    await backend.close();
+  }
+});
+
+test("a snapshot is installed on the backend's own thread if no other can start", async (t) => {
+  const startRebuild = createRebuildStarter((_, port) => port.close());
+  for (const file of await snapshotsIn(dirname(tempDbPath(t)))) {
+    const backend = openIn(tempDbPath(t), false, startRebuild);
+    await backend.finishInstall(await backend.beginInstall(file), () => {});
+    applyEntry(backend, crashEntries + 1, crashEntryBytes);
+    await backend.flush();
+    assert.deepEqual(contentsOf(backend), contentsOf(referenceBackend(crashEntries + 1, crashEntryBytes)));
     await backend.close();
   }
 });
