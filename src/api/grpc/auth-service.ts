@@ -6,7 +6,7 @@
  */
 import { copyOf, type Logger } from "../../platform/base/index.js";
 import { isNameTooLong, passwordBytesMax, type Tokens } from "../../state/auth/index.js";
-import { ErrAuthFailed, ErrNameTooLong, ErrPasswordTooLong, EtcdError, toStatus } from "../../proto/errors/index.js";
+import { ErrAuthFailed, ErrGrantAmbiguous, ErrNameTooLong, ErrPasswordTooLong, EtcdError, toStatus } from "../../proto/errors/index.js";
 import { callRecord } from "../../platform/native/index.js";
 import {
   decodeAuthRoleAddRequest,
@@ -95,9 +95,11 @@ export class AuthService implements AuthListener {
 
   /** Proposes a grant, and any revoke that it needs. They share a batch, so that no write comes between them. */
   #proposeGrant(grant: Grant): void {
-    const { requests } = this.#server.core;
+    const { cluster, requests } = this.#server.core;
     const caller = grant.caller ?? requests.callers.own;
-    if (grant.needsRevoke) {
+    const plan = cluster.mayBeMixed ? (grant.planNextToEtcd ?? grant.plan) : grant.plan;
+    if (plan === "never") return this.#fail(grant.callId, new ErrGrantAmbiguous());
+    if (plan === "afterRevoke") {
       const { name, perm } = decodeAuthRoleGrantPermissionRequest(grant.request);
       const revoke = encodeAuthRoleRevokePermissionRequest({ role: name, ...perm });
       const error = requests.propose(RequestField.AuthRoleRevokePermission, revoke, 0, revoke.length, 0, caller);

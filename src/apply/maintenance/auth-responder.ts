@@ -64,10 +64,13 @@ export class AuthResponder {
 
   /** Tells the main thread how to propose the grant in `bytes[start, end)`. It is authorized when it is applied. */
   planGrant(callId: number, caller: number, bytes: Uint8Array, start: number, end: number): void {
-    const { auth, post } = this.#options;
+    const { auth, authorizer, post } = this.#options;
     const request = copyOf(bytes, start, end);
-    const needsRevoke = auth.needsRevoke(decodeAuthRoleGrantPermissionRequest(request));
-    post({ type: "grant", callId, caller, request, needsRevoke });
+    const grant = decodeAuthRoleGrantPermissionRequest(request);
+    const plan = auth.needsRevoke(grant) ? "afterRevoke" : "alone";
+    // A rejection must not tell another user what the role contains.
+    const planNextToEtcd = authorizer.checkAdmin() === null ? auth.planNextToEtcd(grant) : plan;
+    post({ type: "grant", callId, caller, request, plan, planNextToEtcd });
   }
 
   #resultOf(query: Exclude<AuthQuery, "authenticate">, bytes: Uint8Array, start: number, end: number): QueryResult {

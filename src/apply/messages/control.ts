@@ -2,6 +2,7 @@
  * Infrequent communication between the main thread and the apply thread: the worker's init data, and the messages on
  * its MessagePort (structured clone, which supports bigint). Frequent messages use the mailboxes (`messages.ts`).
  */
+import type { GrantPlan } from "../../state/auth/index.js";
 import type { DowngradeInfo, Member } from "../../state/membership/index.js";
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
@@ -257,8 +258,9 @@ export type FromApply =
       readonly caller: number | null;
       /** The encoded AuthRoleGrantPermissionRequest. */
       readonly request: Uint8Array;
-      /** Whether a revoke of the same range must precede the grant. */
-      readonly needsRevoke: boolean;
+      readonly plan: GrantPlan;
+      /** The plan if the cluster may have etcd members, where that is different. */
+      readonly planNextToEtcd?: GrantPlan;
     }
   /** Result of the permission query identified by `token`. */
   | { readonly type: "permission"; readonly token: number; readonly rejection: Rejection | null }

@@ -413,7 +413,7 @@ test("a grant that has become ambiguous since it was proposed is repeated before
   assert.deepEqual(apply(grant(0, 2), 9), []);
   const events = harness.events.filter((event) => "callId" in event && event.callId === 9);
   assert.deepEqual(
-    events.map((event) => event.type === "grant" && event.needsRevoke),
+    events.map((event) => event.type === "grant" && event.plan === "afterRevoke"),
     [true],
   );
 });

@@ -93,7 +93,7 @@ export class AuthApplier {
     if (rejection !== null) return rejection;
     this.#postResult(mustRepeat ? noCall : callId, { invalidatedUser: invalidatedUserOf(field, read) });
     if (mustRepeat)
-      post({ type: "grant", callId, caller: null, request: copyOf(bytes, start, end), needsRevoke: true });
+      post({ type: "grant", callId, caller: null, request: copyOf(bytes, start, end), plan: "afterRevoke" });
     return null;
   }
 

@@ -376,6 +376,12 @@ export const ErrMembersChanged = defineError(
   "etcdserver: a member was added concurrently and has not confirmed support for tenant settings; retry the request",
 );
 
+export const ErrGrantAmbiguous = defineError(
+  "ErrGrantAmbiguous",
+  GrpcCode.FailedPrecondition,
+  "etcdserver: members that run etcd could disagree on this grant; revoke the range first, or grant readwrite",
+);
+
 export const ErrReplacementInProgress = defineError(
   "ErrReplacementInProgress",
   GrpcCode.FailedPrecondition,

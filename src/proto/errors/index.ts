@@ -33,6 +33,7 @@ export {
   ErrElectionSessionExpired,
   ErrEmptyKey,
   ErrFutureRevision,
+  ErrGrantAmbiguous,
   ErrInvalidAuthManagement,
   ErrInvalidAuthOptions,
   ErrInvalidAuthToken,

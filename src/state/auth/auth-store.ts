@@ -41,7 +41,7 @@ import {
   type User as StoredUser,
 } from "../../proto/index.js";
 import { Bucket, nameBytesMax, type Backend, type SmallBucket } from "../../storage/backend/index.js";
-import { applyGrant, hasRange, isAmbiguous, needsRevoke, unorderedKeysOf, withPermissions } from "./grants.js";
+import { applyGrant, hasRange, isAmbiguous, needsRevoke, planNextToEtcd, unorderedKeysOf, withPermissions, type GrantPlan } from "./grants.js";
 import { bytesOfName, nameFromBytes } from "./names.js";
 import type { RightsChange } from "./rights-replica.js";
 import { mergeRights, type Rights, type RoleExtensions, rootName } from "./rights.js";
@@ -343,6 +343,11 @@ export class AuthStore {
   needsRevoke({ name, perm }: AuthRoleGrantPermissionRequest): boolean {
     const role = this.#roles.get(name);
     return role !== undefined && perm !== undefined && isGrantable(perm) && needsRevoke(role, perm);
+  }
+
+  /** Returns how to propose the grant if the cluster has etcd members. */
+  planNextToEtcd({ name, perm }: AuthRoleGrantPermissionRequest): GrantPlan {
+    return perm !== undefined && isGrantable(perm) ? planNextToEtcd(this.#roles.get(name), perm) : "alone";
   }
 
   /** Returns whether applying the grant now can leave members with different access. */

@@ -126,3 +126,18 @@ test("a peer that reorders large roles keeps the same access, also after they sh
     }
   }
 });
+
+test("next to etcd, a grant is not ambiguous even if concurrent ones enlarge the role after it was planned", () => {
+  const auth = new AuthStore(new MemoryBackend(), silentLogger);
+  const request = (text: string) => ({ name: "app", perm: entry(text) });
+  auth.addRole("app");
+  for (const text of ["rw m o", "r m"]) auth.grantPermission(request(text));
+  assert.deepEqual(
+    ["r m o", "r new", "rw m", "w m"].map((text) => auth.planNextToEtcd(request(text))),
+    ["afterRevoke", "afterRevoke", "alone", "never"],
+  );
+  for (let i = 0; i < 11; i++) auth.grantPermission(request(`rw z${i}`));
+  assert.equal(auth.isAmbiguous(request("r m o")), true);
+  auth.revokePermission({ role: "app", ...entry("r m o") });
+  assert.equal(auth.isAmbiguous(request("r m o")), false);
+});

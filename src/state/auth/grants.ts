@@ -55,6 +55,19 @@ export function needsRevoke(role: Role, granted: Permission): boolean {
   return granted.permType !== PermissionType.READWRITE && unorderedKeysOf(role).has(idOf(granted.key));
 }
 
+/** How to propose a grant. */
+export type GrantPlan = "alone" | "afterRevoke" | "never";
+
+/**
+ * Returns how to propose a grant to a cluster with etcd members. Concurrent grants can make any key unordered before this
+ * one is applied, so only a revoke makes its effect certain. That must not withdraw access which etcd would have kept.
+ */
+export function planNextToEtcd(role: Role | undefined, granted: Permission): GrantPlan {
+  if (granted.permType === PermissionType.READWRITE) return "alone";
+  if (role === undefined || needsRevoke(role, granted)) return "afterRevoke";
+  return applyGrant(role.keyPermission, granted).narrowing === "ignored" ? "never" : "afterRevoke";
+}
+
 /** Returns whether applying a grant to the role can leave members with different access. */
 export function isAmbiguous(role: Role, granted: Permission): boolean {
   return role.keyPermission.some((entry) => exceeds(entry, granted)) && needsRevoke(role, granted);

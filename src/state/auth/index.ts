@@ -17,3 +17,4 @@ export { openTokens } from "./open-tokens.js";
 export { SimpleTokens } from "./simple-tokens.js";
 export { zeroRevision, type TokenOwner, type Tokens } from "./tokens.js";
 export type { KeyRange } from "./range-set.js";
+export type { GrantPlan } from "./grants.js";

@@ -143,6 +143,12 @@ etcdTest(
         );
       }
     }
+    await ours.call("Auth/RoleAdd", { name: "concurrent" });
+    for (const range of [long, { key: long.key }]) await grant(ours, "concurrent", 2, range);
+    await assert.rejects(grant(ours, "concurrent", 0, { key: long.key }), /revoke the range first/);
+    const others = Array.from({ length: 11 }, (_, i) => ({ key: base64(`z${i}`) }));
+    await Promise.all([...others, long].map((range) => grant(ours, "concurrent", 0, range)));
+    // This must be the first grant that is reported.
     await grant(theirs, "reported", 0, long);
     assert.match(await ours.member!.waitForLog("members may now disagree"), /"role-name":"reported"/);
   },
