@@ -5,7 +5,7 @@ import { patience } from "../support/until.js";
  * Seconds without output or a test result after which a test file counts as hung. Waits within tests time out
  * sooner, and report what they waited for.
  */
-export const stallSecondsMax = 30 * 60 * patience;
+export const stallSecondsMax = (process.env["LONG"] === "1" ? 30 : 15) * 60 * patience;
 
 export class StallTimer {
   readonly #timer: NodeJS.Timeout;

@@ -8,7 +8,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { packageRoot } from "../../src/platform/base/index.js";
 import type { Tier } from "../../src/platform/base/test-tier.test-support.js";
-import { hasTestsOf, runsOnBundledNode } from "./tiers.js";
+import { hasTestsOf, needsLong, runsOnBundledNode } from "./tiers.js";
 
 interface Common {
   readonly name: string;
@@ -61,10 +61,10 @@ function testFilesIn(directory: string): string[] {
 }
 
 /** Files that take minutes start first, so that none runs alone at the end. Those that need no Go program come first. */
-const longFiles = ["crash", "failures", "faults", "under-load", "install", "etcd-tests", "apiserver", "alerts"];
+const firstFiles = ["crash", "failures", "faults", "under-load", "install", "etcd-tests", "apiserver", "alerts"];
 
 function longestFirst(files: readonly string[]): string[] {
-  const long = longFiles.flatMap((name) => files.filter((file) => file.endsWith(`/${name}.test.js`)));
+  const long = firstFiles.flatMap((name) => files.filter((file) => file.endsWith(`/${name}.test.js`)));
   return [...new Set([...long, ...files])];
 }
 
@@ -183,8 +183,9 @@ export function allSuites(): readonly Suite[] {
 export function suitesOfTier(suites: readonly Suite[], tier: Tier): Suite[] {
   return suites.flatMap((suite): Suite[] => {
     if (suite.kind !== "node") return (suite.tier ?? tier) === tier ? [suite] : [];
-    if (suite.usesBundledNode === true) return tier === "extended" ? [suite] : [];
-    const files = suite.files.filter(
+    const included = suite.files.filter((file) => !needsLong(file));
+    if (suite.usesBundledNode === true) return tier === "extended" ? [{ ...suite, files: included }] : [];
+    const files = included.filter(
       (file) => hasTestsOf(tier, file) && (tier === "basic" || !runsOnBundledNode(file)),
     );
     return files.length > 0 ? [{ ...suite, files, tier }] : [];

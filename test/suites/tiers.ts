@@ -117,6 +117,15 @@ export const extendedFiles: readonly string[] = [
   "test/e2e/data-dir/database-file",
 ];
 
+/** Files that take minutes, and whose subject another file also covers. A tier runs them only with LONG=1. */
+export const longFiles: readonly string[] = inDirectory("test/e2e", [
+  "bench-endpoints-secure",
+  "bench-large-store",
+  "cluster/migration",
+  "library/package",
+  "tools/errors",
+]);
+
 /** The cluster and lifecycle tests, as directories or as paths without `.test.ts`. */
 export const bundledNodeFiles: readonly string[] = inDirectory("test/e2e", [
   "cluster",
@@ -142,6 +151,9 @@ export function runsOnBundledNode(file: string): boolean {
   // Without LONG=1, a file that the basic tier has run in full is repeated only if its subject is Node.js's memory use.
   return process.env["LONG"] === "1" || hasTestsOf("extended", file) || nameOf(file) === "test/e2e/resource-limits";
 }
+
+/** Returns whether a tier leaves out the compiled file, because LONG=1 is not set. */
+export const needsLong = (file: string): boolean => process.env["LONG"] !== "1" && longFiles.includes(nameOf(file));
 
 /** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */
 export function isMixed(file: string): boolean {

@@ -108,7 +108,8 @@ const tryLock = async (lock: string): Promise<boolean> => {
 /** Runs `body` while holding the lock directory `lock`. */
 export const withLock = async <T>(lock: string, body: () => Promise<T>): Promise<T> => {
   for (let tries = 0; !(await tryLock(lock)); tries++) {
-    if (tries === 0) progress(`waiting for another build, which holds ${lock}`);
+    // Output also tells the runner that this file has not hung.
+    if ((tries * lockPollMs) % 60_000 === 0) progress(`waiting for another build, which holds ${lock}`);
     await breakStaleLock(lock);
     await delay(lockPollMs);
   }
