@@ -417,12 +417,12 @@ async function openState(
 type SharedParts = ReturnType<typeof sharedParts>;
 
 function sharedParts(init: ApplyInit, { clock, logger }: ApplyDependencies, opened: OpenedState) {
-  const { memberId: localId, clusterId, maxLearners: learnersMax, quotaBackendBytes } = init;
+  const { memberId: localId, clusterId, maxLearners: learnersMax, earlierChanges, quotaBackendBytes } = init;
   const { backend } = opened;
   const membershipLogger = logger.named("membership");
   return {
     ...opened,
-    membership: new MembershipStore({ backend, localId, clusterId, learnersMax, logger: membershipLogger }),
+    membership: new MembershipStore({ backend, localId, clusterId, learnersMax, earlierChanges, logger: membershipLogger }),
     authorizer: new Authorizer(opened.auth, opened.leases),
     alarms: new AlarmStore(backend, init.alarmBoard && new AlarmBoard(init.alarmBoard)),
     replies: new ReplyBatchWriter(),

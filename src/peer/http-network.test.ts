@@ -456,7 +456,7 @@ describe("members on real sockets", () => {
     assert.ok(got!.bytes.equals(Buffer.concat(chunks)));
   });
 
-  test("a snapshot gets the ordinary timeout when its receiver reconnects, and ends when that is removed", async (t) => {
+  test("a snapshot gets the ordinary timeout when a probe fails, and ends when its receiver is removed", async (t) => {
     const [a, b] = await pair();
     await connected(a, b);
     const stored = new EventLog<true>();
@@ -471,8 +471,9 @@ describe("members on real sockets", () => {
       if (this.path === "/raft/snapshot") timeouts.add(ms);
       return this;
     });
-    b.network.setMembers([]);
-    b.network.setMembers([a.member]);
+    const gone = await start(2n);
+    await gone.network.close();
+    a.network.setMembers([gone.member]);
     await timeouts.until((all) => all.includes(60_000));
     a.network.setMembers([]);
     assert.ok((await outcome) instanceof Error);

@@ -64,10 +64,10 @@ export class Pipeline {
   }
 
   /**
-   * Called when the peer opens a stream. Its host may have been reset, which does not close the connection of a snapshot.
+   * Called when a probe has failed. The peer's host may have been reset, which does not close a snapshot's connection.
    * A transfer therefore fails unless it makes progress within the ordinary timeout.
    */
-  peerConnected(): void {
+  probeFailed(): void {
     for (const request of this.#snapshotRequests) request.setTimeout(this.#options.idleTimeoutMs);
   }
 

@@ -26,7 +26,7 @@ export class Prober {
   readonly #logger: Logger;
   readonly #times: Histogram;
   readonly #request: PeerRequest;
-  readonly #onReport: ((report: PeerReport) => void) | undefined;
+  readonly #onReport: ((report: PeerReport | null) => void) | undefined;
   readonly #timers: readonly NodeJS.Timeout[];
   #inFlight: ClientRequest | null = null;
   /** The reason why the latest probe failed, or null if it succeeded. */
@@ -34,14 +34,17 @@ export class Prober {
   #roundTripsMs: readonly number[] = [];
   #nextDriftWarningMs = 0;
 
-  /** `via` holds the connection pool that peer RPCs use. The probes keep one of its connections open. */
+  /**
+   * `via` holds the connection pool that peer RPCs use. The probes keep one of its connections open. `onReport` receives
+   * null for a probe that has failed.
+   */
   constructor(
     id: bigint,
     urls: PeerUrls,
     logger: Logger,
     times: Histogram,
     via: Pick<PeerRequest, "agent" | "headers"> = {},
-    onReport?: (report: PeerReport) => void,
+    onReport?: (report: PeerReport | null) => void,
   ) {
     this.#id = id;
     this.#urls = urls;
@@ -81,6 +84,7 @@ export class Prober {
     } catch (error) {
       this.#failure = (error as Error).message;
       this.#urls.reportFailure(url);
+      this.#onReport?.(null);
     }
     if (this.#inFlight === request) this.#inFlight = null;
   }

@@ -97,8 +97,8 @@ export class AuthService implements AuthListener {
   #proposeGrant(grant: Grant): void {
     const { cluster, requests } = this.#server.core;
     const caller = grant.caller ?? requests.callers.own;
-    const plan = cluster.mayBeMixed ? (grant.planNextToEtcd ?? grant.plan) : grant.plan;
-    if (plan === "never") return this.#fail(grant.callId, new ErrGrantAmbiguous());
+    const plan = cluster.isMixed === false ? grant.plan : (grant.planNextToEtcd ?? grant.plan);
+    if (plan === "never" && cluster.isMixed === true) return this.#fail(grant.callId, new ErrGrantAmbiguous());
     if (plan === "afterRevoke") {
       const { name, perm } = decodeAuthRoleGrantPermissionRequest(grant.request);
       const revoke = encodeAuthRoleRevokePermissionRequest({ role: name, ...perm });

@@ -3,7 +3,7 @@
  * its MessagePort (structured clone, which supports bigint). Frequent messages use the mailboxes (`messages.ts`).
  */
 import type { GrantPlan } from "../../state/auth/index.js";
-import type { DowngradeInfo, Member } from "../../state/membership/index.js";
+import type { ConfChange, DowngradeInfo, Member } from "../../state/membership/index.js";
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
 import type { BackendSizes, ReusableSpace, CopyPace } from "../../storage/backend/index.js";
@@ -47,6 +47,8 @@ export interface ApplyInit {
   /** --bootstrap-defrag-threshold-megabytes, in bytes. If 0 or unset, there is no defragmentation at startup. */
   bootstrapDefragBytes?: number;
   maxLearners: number;
+  /** The committed membership changes in the WAL. */
+  earlierChanges?: readonly ConfChange[];
   /** Minimum lease TTL in seconds. Defaults to etcd's value at default settings. */
   leaseTtlMin?: number;
   /** The LeaseCheckpointPersist feature gate. */

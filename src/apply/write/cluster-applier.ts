@@ -2,7 +2,7 @@
  * Applies entries about the cluster rather than its keys: membership, attributes, versions and alarms. They are rare,
  * so they are fully decoded, and each is reported to the main thread through the worker's port.
  */
-import { parseConfChangeContext, type ConfChange, type MembershipStore } from "../../state/membership/index.js";
+import { readConfChange, type MembershipStore } from "../../state/membership/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import {
   AlarmAction,
@@ -13,7 +13,6 @@ import {
   decodeClusterMemberAttrSetRequest,
   decodeClusterVersionSetRequest,
   decodeDowngradeInfoSetRequest,
-  decodeRaftConfChange,
   emptyConfState,
   encodeAlarmResponse,
 } from "../../proto/index.js";
@@ -46,7 +45,7 @@ export class ClusterApplier {
   /** Applies a ConfChange. Returns the ConfState to store with the entry, or undefined if the change was rejected. */
   confChange(index: number, bytes: Uint8Array, start: number, end: number): Uint8Array | undefined {
     const { membership, localId, post, tenants } = this.#options;
-    const change = readConfChange(bytes, start, end);
+    const change = readConfChange(bytes.subarray(start, end));
     const rejection = membership.apply(change);
     if (rejection === null) tenants.membersChanged(membership.members);
     post({
@@ -123,16 +122,4 @@ export class ClusterApplier {
     metrics.alarm(memberID, alarm, -1);
     return [deactivated];
   }
-}
-
-function readConfChange(bytes: Uint8Array, start: number, end: number): ConfChange {
-  const { id, type, nodeId, context } = decodeRaftConfChange(bytes, start, end);
-  const known = Object.values(ConfChangeType).find((value) => value === (type ?? 0));
-  if (known === undefined) throw new Error(`a committed ConfChange has the unknown type ${type}`);
-  return {
-    id: id ?? 0n,
-    type: known,
-    nodeId: nodeId ?? 0n,
-    context: context === undefined || context.length === 0 ? null : parseConfChangeContext(context),
-  };
 }

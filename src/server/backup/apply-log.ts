@@ -159,7 +159,8 @@ class Replay {
         backendBatchLimit: 10_000,
         backendBatchIntervalMs: 100,
         snapshotDir: dirname(dbPath),
-        maxLearners: Number.MAX_SAFE_INTEGER,
+        // The default. A learner beyond it is accepted if its entry says so, or once it has started.
+        maxLearners: 1,
         warningApplyDurationMs: Infinity,
         logLevel: "error",
       },

@@ -84,6 +84,8 @@ function committedMembership({ log, ready }: StoredState): { members: Member[]; 
       if (types[i] !== EntryType.ConfChange) continue;
       const { type, nodeId = 0n, context } = decodeRaftConfChange(bytes, i === 0 ? 0 : ends[i - 1], ends[i]);
       if (type === ConfChangeType.RemoveNode) {
+        // Its context is a condition, which may not hold.
+        if (context?.length) continue;
         members.delete(nodeId);
         removed.add(nodeId);
       } else if (context !== undefined && !removed.has(nodeId)) {

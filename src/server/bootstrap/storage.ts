@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { InstallMark } from "../../apply/index.js";
 import type { JobPool } from "../../jobs/index.js";
-import { memberIdText, type Member } from "../../state/membership/index.js";
+import { confChangesIn, memberIdText, type Member } from "../../state/membership/index.js";
 import { beginCheck, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
@@ -188,7 +188,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     throw error;
   });
   const start = (): ReturnType<typeof startApply> =>
-    startApply(dependencies, hooks, dataDir, identity, pendingInstallMark(dataDir, log));
+    startApply(dependencies, hooks, dataDir, identity, pendingInstallMark(dataDir, log), log);
   const { client: apply, ready } = await start().catch(async (error: unknown) => {
     if (!(error instanceof StoreCorruptError) || config.forceNewCluster || configuredPeers(config).length === 0)
       throw error;
@@ -260,6 +260,7 @@ function startApply(
   { paths, shares }: HeldDataDir,
   { memberId, clusterId }: MemberIdentity,
   mark?: InstallMark,
+  log?: ReplayedLog,
 ): Promise<{ client: ApplyClient; ready: ApplyReady }> {
   return ApplyClient.start(
     {
@@ -273,6 +274,7 @@ function startApply(
       backendCheckIntervalMs: config.backendCheckInterval,
       snapshotDir: paths.snapDir,
       ...(mark === undefined ? {} : { mark }),
+      ...(log && { earlierChanges: [...confChangesIn(log.batches, log.hardState?.commit ?? 0).values()] }),
       bootstrapDefragBytes: config.bootstrapDefragThresholdMegabytes * 2 ** 20,
       alarmBoard,
       mainTimeOrigin: performance.timeOrigin,

@@ -13,7 +13,8 @@ import {
   ErrTimeoutDueToLeaderFail,
   type EtcdError,
 } from "../../proto/errors/index.js";
-import { quorumOf } from "../../state/membership/index.js";
+import { ConfChangeType } from "../../proto/index.js";
+import { confChangesIn, quorumOf } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
@@ -99,6 +100,18 @@ export class Cluster implements TimeoutErrorSource {
     this.replacements = new Replacements({ ...common, confChanges: this.#confChanges, reconfiguration });
     this.versions = new ClusterVersions({ ...common, barriers, downgradeCheckMs: config.downgradeCheckTime });
     this.downgrades = new Downgrades({ ...common, barriers });
+    for (const [index, { type, nodeId }] of confChangesIn(batches, options.raft.node.appliedIndex))
+      if (type === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(index, nodeId);
+  }
+
+  /**
+   * Removes the addition of a learner from the Raft log if it was rejected, or has exceeded --max-learners. A member that
+   * applies its own limit could decide otherwise when it joins or returns. It now receives the outcome in a snapshot.
+   */
+  #truncateIfLimitMatters(index: number, learnerId: bigint): void {
+    const { config, raft } = this.#options;
+    const isRejected = !this.view.members.has(learnerId) && !this.view.removed.has(learnerId);
+    if (isRejected || this.view.learnerCount > config.maxLearners) raft.cutUpTo(index);
   }
 
   /**
@@ -110,9 +123,10 @@ export class Cluster implements TimeoutErrorSource {
     if (this.view.removed.has(this.#options.identity.memberId)) this.#options.removed();
   }
 
-  /** Whether a peer runs etcd, or has not shown since this member's start that it does not. */
-  get mayBeMixed(): boolean {
-    return this.view.others.some(({ id }) => this.#options.network.supportsReplacement(id) !== true);
+  /** Whether a peer runs etcd or an early build of etcd-ts. Null if only a peer that has not connected yet might. */
+  get isMixed(): boolean | null {
+    const support = this.view.others.map(({ id }) => this.#options.network.supportsReplacement(id));
+    return support.includes(false) || (support.includes(null) ? null : false);
   }
 
   /** Called when a leader is elected or lost. */
@@ -171,6 +185,7 @@ export class Cluster implements TimeoutErrorSource {
         this.view.setMembers(event.members);
         this.#replacer.membersChanged();
         if (event.rejection === null) this.#options.network.setMembers(this.view.transportPeers);
+        if (event.changeType === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(event.index, event.nodeId);
         this.#confChanges.applied(event);
         if (event.removedSelf) this.#options.removed();
         break;

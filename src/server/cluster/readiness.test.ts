@@ -1,7 +1,6 @@
 /** Tests how leader 1 finds out whether learner 4, which replaces member 3, is ready to vote. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RaftNode } from "../../raft/index.js";
 import { ClusterView } from "./cluster-view.js";
 import { FakePeers } from "./fake-peers.test-support.js";
 import { Readiness } from "./readiness.js";
@@ -10,22 +9,20 @@ const members = [1n, 2n, 3n, 4n].map((id) => {
   return { id, name: "m", peerURLs: [], clientURLs: [], isLearner: id === 4n, ...(id === 3n && { replacedBy: 4n }) };
 });
 
-function memberWith(localId: bigint, network: FakePeers, { applied = 100, durable = 100 } = {}) {
+function memberWith(localId: bigint, network: FakePeers, storedIndex = 100) {
   const downgrade = { enabled: false, targetVersion: "" };
   const view = new ClusterView(localId, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade });
-  const node = { appliedIndex: applied, log: { durableIndex: durable }, progress: () => [] };
   const clock = { nowMs: 0 };
-  // Only the parts of `RaftNode` that are read.
-  const raft = { commitIndex: 100, node: node as unknown as RaftNode };
+  const raft = { commitIndex: 100, storedIndex, node: { progress: () => [] } };
   const readiness = new Readiness({ localId, clusterId: 7n, view, network, raft, nowMs: () => clock.nowMs });
-  return { readiness, node, clock };
+  return { readiness, raft, clock };
 }
 
-function check({ blocked = [] as bigint[], running = [2n, 3n], applied = 100, durable = 100 }) {
+function check({ blocked = [] as bigint[], running = [2n, 3n], applied = 100 }) {
   const voters = new FakePeers(({ peer, respond }) =>
     respond(blocked.includes(peer.id) ? null : { value: { clusterId: 7n, members } }),
   );
-  const learner = memberWith(4n, voters, { applied, durable });
+  const learner = memberWith(4n, voters, applied);
   const network = new FakePeers(({ request, respond }) => {
     assert.equal(request.topic, "readiness");
     learner.readiness.report(request, (value) => respond({ value }));
@@ -43,17 +40,16 @@ test("a learner must reach the running voters that stay", () => {
   assert.deepEqual(check({ blocked: [2n], running: [3n] }).steps, [null]);
 });
 
-test("a learner has a second to apply the committed entries, and to make them durable (§4.2.1)", () => {
+test("a learner has a second to apply the committed entries (§4.2.1)", () => {
   const quick = check({ applied: 40 });
   quick.readiness.tick();
-  quick.node.appliedIndex = 100;
+  quick.raft.storedIndex = 100;
   quick.readiness.tick();
   assert.deepEqual(quick.steps, [null]);
-  for (const slow of [check({ applied: 40 }), check({ durable: 40 })]) {
-    slow.clock.nowMs = 1000;
-    slow.readiness.tick();
-    assert.deepEqual(slow.steps, ["catch up: applied 40 of 100 entries"]);
-  }
+  const slow = check({ applied: 40 });
+  slow.clock.nowMs = 1000;
+  slow.readiness.tick();
+  assert.deepEqual(slow.steps, ["catch up: applied 40 of 100 entries"]);
 });
 
 test("a silent learner is not ready, and one that runs etcd must complete a linearizable read", () => {

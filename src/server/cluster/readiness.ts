@@ -5,6 +5,7 @@
  * Thread: main.
  */
 import type { PeerNetwork, PeerRpcRequest, ReadinessReport } from "../../peer/index.js";
+import type { RaftNode } from "../../raft/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { ClusterView } from "./cluster-view.js";
@@ -19,7 +20,7 @@ interface ReadinessOptions {
   readonly clusterId: bigint;
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest">;
-  readonly raft: Pick<RaftLoop, "commitIndex" | "node">;
+  readonly raft: Pick<RaftLoop, "commitIndex" | "storedIndex"> & { readonly node: Pick<RaftNode, "progress"> };
   readonly nowMs: () => number;
 }
 
@@ -77,25 +78,19 @@ export class Readiness {
   /** Reports on this member. Until it has caught up, it may not know the voters' URLs, and so contacts none. */
   report({ index, voters }: PeerRpcRequest<"readiness">, done: (report: ReadinessReport) => void): void {
     const resume = (): void => {
-      const appliedIndex = this.#appliedIndex;
+      const appliedIndex = this.#options.raft.storedIndex;
       this.#findUnreached(appliedIndex < index ? [] : voters, (unreached) => done({ appliedIndex, unreached }));
     };
-    if (this.#appliedIndex >= index || this.#waiting.size >= waitingReportsMax) resume();
+    if (this.#options.raft.storedIndex >= index || this.#waiting.size >= waitingReportsMax) resume();
     else this.#waiting.add({ index, deadlineMs: this.#options.nowMs() + catchUpMsMax, resume });
   }
 
   tick(): void {
     for (const waiting of this.#waiting) {
-      if (this.#appliedIndex < waiting.index && this.#options.nowMs() < waiting.deadlineMs) continue;
+      if (this.#options.raft.storedIndex < waiting.index && this.#options.nowMs() < waiting.deadlineMs) continue;
       this.#waiting.delete(waiting);
       waiting.resume();
     }
-  }
-
-  /** Entries that were applied from memory do not count, because the member could not acknowledge them. */
-  get #appliedIndex(): number {
-    const { appliedIndex, log } = this.#options.raft.node;
-    return Math.min(appliedIndex, log.durableIndex);
   }
 
   #findUnreached(ids: readonly bigint[], done: (unreached: bigint[]) => void): void {

@@ -262,6 +262,7 @@ test("checks the limit of learners before proposing, and states it in the entry"
 
 test("removes no member for a replacement or a rejoin if a peer would reject the learner", () => {
   const harness = new Harness([...three, replica]);
+  harness.peers.active.set(2n, 0);
   replace(harness, 3n, "http://m3:1");
   harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
   assert.deepEqual([harness.results, harness.proposed], [[tooMany, tooMany], []]);

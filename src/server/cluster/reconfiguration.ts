@@ -120,18 +120,6 @@ export class Reconfiguration {
     };
   }
 
-  /**
-   * Returns whether all peers observe the conditions in a change's context. Learners, and member `leavingId`, are
-   * exempt while they are down.
-   */
-  peersSupportConditions(leavingId?: bigint): boolean {
-    const { network, view } = this.#options;
-    return view.others.every(
-      ({ id, isLearner }) =>
-        network.supportsConditions(id) || ((isLearner || id === leavingId) && network.activeSince(id) === null),
-    );
-  }
-
   isPartOfReplacement(id: bigint): boolean {
     const { replacement } = this.#options.view;
     return id === replacement?.oldId || id === replacement?.newId;
@@ -154,10 +142,12 @@ export class Reconfiguration {
    * can be out of date, so its entry must carry the condition that the member is still a learner.
    */
   #abandon({ oldId, newId }: Replacement, done: ConfChangeDone): CancelWait {
-    const { confChanges, raft, view } = this.#options;
+    const { confChanges, network, raft, view } = this.#options;
     const validate = (): EtcdError | null => {
       if (view.members.get(newId)?.isLearner === false) return new ErrNoReplacement();
-      return raft.isLeader || this.peersSupportConditions(oldId) ? null : new ErrNotLeader();
+      // The condition can fail only after the old member has lost its vote.
+      const isObserved = view.others.every(({ id, isLearner }) => isLearner || id === oldId || network.supportsConditions(id));
+      return raft.isLeader || isObserved ? null : new ErrNotLeader();
     };
     const context = formatContext(view.members.get(newId)!, { onlyIfLearner: true });
     return confChanges.propose({ type: ConfChangeType.RemoveNode, nodeId: newId, context, validate }, done);

@@ -34,7 +34,7 @@ interface ReplacementsOptions {
   /** --max-learners. */
   readonly learnersMax: number;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "activeSince" | "supportsReplacement">;
+  readonly network: Pick<PeerNetwork, "activeSince" | "supportsConditions" | "supportsReplacement">;
   readonly confChanges: Pick<ConfChanges, "propose">;
   readonly reconfiguration: Reconfiguration;
 }
@@ -87,7 +87,7 @@ export class Replacements {
     const finish: ConfChangeDone = (outcome) => done(outcome, learner);
     const previous = this.#memberAt(urls);
     if (previous === undefined) this.#addLearner(learner, finish);
-    else if (previous.isLearner || this.#hasRoom(previous.id)) this.#replaceInPlace(previous.id, learner, finish);
+    else if (previous.isLearner || this.#hasRoom) this.#replaceInPlace(previous.id, learner, finish);
     else finish(rejected(new ErrTooManyLearners()));
   }
 
@@ -101,7 +101,7 @@ export class Replacements {
       this.#replaceInPlace(oldId, learner, done);
       return noopCancel;
     }
-    const context = formatContext(learner, { replaces: oldId, maxLearners: this.#learnersMax(oldId) });
+    const context = formatContext(learner, { replaces: oldId, maxLearners: this.#learnersMax });
     return confChanges.propose({ type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate }, done);
   }
 
@@ -116,7 +116,7 @@ export class Replacements {
   }
 
   #addLearner(learner: Member, done: ConfChangeDone): void {
-    this.#options.reconfiguration.addMember(learner, this.#learnersMax(), done);
+    this.#options.reconfiguration.addMember(learner, this.#learnersMax, done);
   }
 
   /** Unlike an addition, this needs no spare voter, because the size of a quorum stays the same. */
@@ -126,7 +126,7 @@ export class Replacements {
     if (old === undefined) return new ErrMemberNotFound();
     if (view.replacement !== null) return new ErrReplacementInProgress();
     if (old.isLearner) return new ErrReplacedNotVoter();
-    if (!this.#hasRoom(oldId)) return new ErrTooManyLearners();
+    if (!this.#hasRoom) return new ErrTooManyLearners();
     if (isInPlace) return this.#isRunning(oldId) ? new ErrReplacedRunning() : null;
     for (const { id, name, isLearner } of view.others) {
       const isSupported = network.supportsReplacement(id);
@@ -137,16 +137,19 @@ export class Replacements {
     return null;
   }
 
-  /** Returns the limit for a learner that takes a voter's place. Read replicas must not prevent such a repair. */
-  #learnersMax(oldId?: bigint): number {
-    const { learnersMax, reconfiguration, view } = this.#options;
-    if (!reconfiguration.peersSupportConditions(oldId)) return learnersMax;
+  /**
+   * The limit for a learner that takes a voter's place. Read replicas must not prevent such a repair. A peer that is down
+   * need not observe the limit, because the entry is then truncated from the Raft log.
+   */
+  get #learnersMax(): number {
+    const { learnersMax, network, view } = this.#options;
+    if (view.others.some(({ id }) => this.#isRunning(id) && !network.supportsConditions(id))) return learnersMax;
     // Every voter could be replaced at once, so the limit cannot reject one of two members that rejoin together.
     return Math.max(learnersMax, view.members.size + 1);
   }
 
-  #hasRoom(oldId: bigint): boolean {
-    return this.#options.view.learnerCount < this.#learnersMax(oldId);
+  get #hasRoom(): boolean {
+    return this.#options.view.learnerCount < this.#learnersMax;
   }
 
   #isRunning(id: bigint): boolean {

@@ -39,7 +39,6 @@ function harness(members: readonly Member[], batches: readonly EntryBatch[] = []
     raft: raft as unknown as RaftLoop,
     requests: { flush: () => {} },
     readiness: { check: (_: Member, done: (typeof checks)[number]) => void checks.push(done) },
-    learnersMax: 1,
   };
   return { replacer: new Replacer(options, batches), calls, checks, progress, raft, view: options.view };
 }
@@ -74,15 +73,6 @@ test("promotes the demoted member again if its successor has been removed", (t) 
   replacer.tick();
   const { type, nodeId } = decodeRaftConfChange(propose.mock.calls[0]!.arguments[0].bytes);
   assert.deepEqual([type, nodeId], [ConfChangeType.AddNode, 2n]);
-});
-
-test("truncates the Raft log once the learners are within the limit again", () => {
-  const replica = member(3n, { isLearner: true });
-  const { replacer, calls, view } = harness([member(1n), member(2n, { isLearner: true }), replica]);
-  assert.deepEqual(calls, []);
-  view.setMembers([member(1n), member(2n), replica]);
-  replacer.membersChanged();
-  assert.deepEqual(calls, ["cut 100"]);
 });
 
 test("a demoted leader hands over to the responsive voter with the longest Raft log, or else steps down", () => {

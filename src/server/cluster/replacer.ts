@@ -23,8 +23,6 @@ interface ReplacerOptions {
   readonly raft: RaftLoop;
   readonly requests: Pick<Requests, "flush">;
   readonly readiness: Pick<Readiness, "check">;
-  /** --max-learners. */
-  readonly learnersMax: number;
 }
 
 export class Replacer {
@@ -33,7 +31,6 @@ export class Replacer {
   #jointIndex = 0;
   #isSupportRequired = false;
   #isChecking = false;
-  #hasExtraLearner = false;
 
   /** `batches` is the Raft log at startup. */
   constructor(options: ReplacerOptions, batches: readonly EntryBatch[]) {
@@ -58,13 +55,9 @@ export class Replacer {
     requests.flush();
   }
 
-  /** Keeps the entries of a replacement from peers that cannot apply them. */
+  /** Updates which peers the transport accepts. */
   membersChanged(): void {
-    const { learnersMax, network, raft, view } = this.#options;
-    // An etcd member that joins later would reject the learner that exceeded the limit. Truncating only after that
-    // learner has left or been promoted spares it a second snapshot.
-    if (this.#hasExtraLearner && view.learnerCount <= learnersMax) raft.cutUpTo(raft.node.appliedIndex);
-    this.#hasExtraLearner = view.learnerCount > learnersMax;
+    const { network, raft, view } = this.#options;
     const isInLog = this.#jointIndex > raft.node.log.prevIndex;
     if (isInLog && view.replacement === null) raft.cutUpTo(this.#jointIndex);
     const isRequired = isInLog || view.replacement !== null;

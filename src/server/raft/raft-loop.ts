@@ -296,6 +296,14 @@ export class RaftLoop {
     this.pump();
   }
 
+  /**
+   * Index of the last entry that is both in the store and in the WAL. Raft's own applied index already includes a
+   * snapshot that is still being installed.
+   */
+  get storedIndex(): number {
+    return Math.min(this.#options.apply.progress.appliedIndex, this.node.log.durableIndex);
+  }
+
   /** Called when the apply thread reports progress. */
   applied(): void {
     this.node.applied(this.#options.apply.progress.appliedIndex);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch, EntryType, silentLogger } from "../../platform/base/index.js";
-import { decodeRaftConfChange, emptyConfState, type ConfChangeType, type ConfState } from "../../proto/index.js";
+import { ConfChangeType, decodeRaftConfChange, emptyConfState, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
 import { applyConfChange, applyJointChange, encodeSwap } from "../../state/membership/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { forceNewCluster } from "./force-new-cluster.js";
@@ -34,4 +34,15 @@ test("leaves any member as the only voter, whichever entries of a replacement ar
       assert.deepEqual(state, { ...emptyConfState, voters: [localId] }, `member ${localId}, commit index ${commit}`);
     }
   }
+});
+
+test("removes a new voter although the WAL holds an attempt to abandon its replacement", () => {
+  const log = new ReplayedLog();
+  const context = Buffer.from('{"id":4,"onlyIfLearner":true}');
+  const data = encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId: 4n, context });
+  log.entriesRecord(EntryBatch.single({ term: 1, index: 1, type: EntryType.ConfChange, data }));
+  log.hardStateRecord({ term: 1, vote: 0n, commit: 1 });
+  const stored = { confState: { ...emptyConfState, voters: [1n, 4n] }, consistentIndex: 0 };
+  const entries = forceNewCluster(log, stored, { localId: 1n, keepsWal: false, logger: silentLogger });
+  assert.equal(decodeRaftConfChange(entries!.bytes).nodeId, 4n);
 });

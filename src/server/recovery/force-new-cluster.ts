@@ -7,8 +7,8 @@
  * --force-new-cluster-keep-wal is set. Thread: main, at startup.
  */
 import { EntryType, type EntryBatch, type Logger } from "../../platform/base/index.js";
-import { applyConfChange, applyJointChange, formatPromoteContext } from "../../state/membership/index.js";
-import { ConfChangeType, decodeRaftConfChange, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
+import { applyConfChange, applyJointChange, formatPromoteContext, readConfChange } from "../../state/membership/index.js";
+import { ConfChangeType, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
 import { confChangeEntries, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { DataDirError } from "../disk/data-access.js";
@@ -78,12 +78,9 @@ function confStateAt(
       if (batch.types[i] === EntryType.ConfChangeV2)
         confState = applyJointChange(confState, batch.dataOf(batch.firstIndex + i));
       if (batch.types[i] !== EntryType.ConfChange) continue;
-      const { type = 0, nodeId = 0n } = decodeRaftConfChange(
-        batch.bytes,
-        i === 0 ? 0 : batch.ends[i - 1],
-        batch.ends[i],
-      );
-      confState = applyConfChange(confState, type as ConfChangeType, nodeId);
+      const { type, nodeId, context } = readConfChange(batch.dataOf(batch.firstIndex + i));
+      if (context?.onlyIfLearner && confState.voters.includes(nodeId)) continue;
+      confState = applyConfChange(confState, type, nodeId);
     }
   }
   return confState;

@@ -31,3 +31,4 @@ export { MembershipStore, type DowngradeInfo } from "./membership-store.js";
 export { parsePeerUrls } from "./peer-urls.js";
 export { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";
 export { findV2Data, formatV2Store, isV2DataPath } from "./v2-store.js";
+export { confChangesIn, readConfChange } from "./conf-entries.js";

@@ -50,6 +50,15 @@ test("a learner that only other members have accepted is added when it starts, a
   assert.deepEqual(rejecting.members, accepting.members);
 });
 
+test("after a restart, the WAL tells a rejected learner's URLs, and that a rejected member is a voter", () => {
+  const earlierChanges = [change(AddLearnerNode, 3n), change(AddNode, 4n)];
+  const options = { backend: new MemoryBackend(), localId: 1n, clusterId: 1n, learnersMax: 1, logger: silentLogger };
+  const store = new MembershipStore({ ...options, earlierChanges });
+  store.setAttributes(3n, "m3", []);
+  assert.deepEqual(store.members.get(3n)!.peerURLs, ["http://m3:1"]);
+  assert.throws(() => store.setAttributes(4n, "m4", []), /has added voter 4/);
+});
+
 test("a conditional removal is rejected once the learner has become a voter", () => {
   const removal = change(RemoveNode, 2n, { onlyIfLearner: true });
   assert.equal(storeWith(1).apply(removal), null);

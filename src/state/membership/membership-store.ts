@@ -11,7 +11,7 @@ import { formatConfState, formatMember, parseConfState, parseMember } from "./me
 import { memberIdText, type Member } from "./member.js";
 import { replacementOf } from "./replacement.js";
 import { validateConfChange, type ConfChange, type Membership } from "./rules.js";
-import { ErrNoReplacement, ErrTooManyLearners, type EtcdErrorClass } from "../../proto/errors/index.js";
+import { ErrNoReplacement, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";
 import { ConfChangeType, type ConfState, emptyConfState } from "../../proto/index.js";
 
@@ -27,12 +27,14 @@ class MembershipError extends Error {
   override readonly name = "MembershipError";
 }
 
-/** Number of rejected learners whose URLs are kept, in case they start all the same. */
-const overLimitMax = 16;
+/** Number of rejected changes that are kept, in case other members have accepted them. */
+const rejectedMax = 16;
 const downgradeKey = Buffer.from("downgrade");
 const removedMark = Buffer.from("removed");
 /** The oldest storage schema that records its own version. */
 const storageVersionMin: Version = { major: 3, minor: 6, patch: 0 };
+
+const isAddition = (type: ConfChangeType): boolean => type === ConfChangeType.AddNode || type === ConfChangeType.AddLearnerNode;
 
 function memberKey(id: bigint): Uint8Array {
   return Buffer.from(memberIdText(id));
@@ -47,6 +49,8 @@ interface MembershipStoreOptions {
   readonly localId: bigint;
   readonly clusterId: bigint;
   readonly learnersMax: number;
+  /** The changes in the WAL, which an earlier process may have rejected. */
+  readonly earlierChanges?: readonly ConfChange[] | undefined;
   readonly logger: Logger;
 }
 
@@ -58,8 +62,8 @@ export class MembershipStore implements Membership {
   #clusterVersion: Version | null = null;
   #storageVersion = "";
   #downgrade: DowngradeInfo = { enabled: false, targetVersion: "" };
-  /** The latest additions that were rejected for the number of learners. */
-  #overLimit: readonly ConfChange[] = [];
+  /** The latest changes that this process has rejected. */
+  #rejected: readonly ConfChange[] = [];
 
   /** Loads the membership from the backend. */
   constructor(options: MembershipStoreOptions) {
@@ -165,7 +169,7 @@ export class MembershipStore implements Membership {
     if (context?.onlyIfLearner && this.members.get(nodeId)?.isLearner === false) return ErrNoReplacement;
     // etcd and earlier releases state no limit. They apply their own flag to their entries, so this member must too.
     const error = validateConfChange(this, change, context?.maxLearners ?? this.#options.learnersMax);
-    if (error === ErrTooManyLearners) this.#overLimit = [change, ...this.#overLimit].slice(0, overLimitMax);
+    if (error !== null) this.#rejected = [change, ...this.#rejected].slice(0, rejectedMax);
     return error;
   }
 
@@ -174,14 +178,20 @@ export class MembershipStore implements Membership {
    * --max-learners has then accepted it, and may promote it. It enters the ConfState with the next change.
    */
   #acceptLate(id: bigint): Member {
-    const change = this.#overLimit.find(({ nodeId }) => nodeId === id);
+    const { earlierChanges = [], learnersMax, localId, logger } = this.#options;
+    const change = [...this.#rejected, ...earlierChanges].find(
+      ({ type, nodeId, context }) => nodeId === id && isAddition(type) && context?.isPromote === false,
+    );
+    const memberId = memberIdText(id);
+    // A tool that replays a Raft log does not know --max-learners, and takes no part in elections.
+    if (localId !== 0n) {
+      if (change?.type === ConfChangeType.AddNode)
+        throw new MembershipError(`the cluster has added voter ${memberId}, but this member has not; replace this member`);
+      const fields = { ...this.#logFields(), "member-id": memberId, "max-learners": learnersMax };
+      logger.error("members disagreed on adding a learner; remove it, and add it again", fields);
+    }
     if (change !== undefined) this.#trackReplacement(change);
-    this.#options.logger.error("members disagreed on adding a learner; remove it, and add it again", {
-      ...this.#logFields(),
-      "member-id": memberIdText(id),
-      "max-learners": this.#options.learnersMax,
-    });
-    const peerURLs = change?.context?.member.peerURLs ?? [`http://${memberIdText(id)}.invalid:2380`];
+    const peerURLs = change?.context?.member.peerURLs ?? [`http://${memberId}.invalid:2380`];
     return { id, name: "", peerURLs, clientURLs: [], isLearner: true };
   }
 

@@ -157,6 +157,22 @@ test("a joint configuration survives a restart and --force-new-cluster, and is n
   for (let run = 0; run < 2; run++) assert.match(await etcdctl(added, ...add), /promoted in cluster/);
 });
 
+test("a member is replaced next to a read replica, and its successor gets a snapshot", async (t) => {
+  const [cluster, old] = await start(t, [ourCommand()]);
+  const replica = await cluster.addLearner(ourCommand());
+  const added = await spareMember(cluster);
+  const command = new ReplaceCommand(cluster, await hexId(old), added, [endpointsFlag([old, added])]);
+  await old.member!.waitForLog("saved snapshot to disk");
+  await command.launchMember();
+  await command.succeeds();
+  await added.member!.waitForLog("applied snapshot");
+  await added.put("later", "value");
+  await until(
+    async () => (await etcdctl(replica, "get", "later", "--consistency=s")) === "later\nvalue\n",
+    "the replica follows the new member",
+  );
+});
+
 test("etcd members prevent a replacement, are kept out during one, and can join or take over after it", async (t) => {
   const cache = await etcdBinaries();
   if (cache.kind !== "ready") return t.skip(cache.reason);
