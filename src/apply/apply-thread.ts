@@ -422,7 +422,14 @@ function sharedParts(init: ApplyInit, { clock, logger }: ApplyDependencies, open
   const membershipLogger = logger.named("membership");
   return {
     ...opened,
-    membership: new MembershipStore({ backend, localId, clusterId, learnersMax, earlierChanges, logger: membershipLogger }),
+    membership: new MembershipStore({
+      backend,
+      localId,
+      clusterId,
+      learnersMax,
+      earlierChanges,
+      logger: membershipLogger,
+    }),
     authorizer: new Authorizer(opened.auth, opened.leases),
     alarms: new AlarmStore(backend, init.alarmBoard && new AlarmBoard(init.alarmBoard)),
     replies: new ReplyBatchWriter(),

@@ -26,6 +26,7 @@ export type {
   PeerRpcCallback,
   PeerHash,
   PeerHealth,
-  PeerRpcRequest, ReadinessReport,
+  PeerRpcRequest,
+  ReadinessReport,
   PeerTopic,
 } from "./peer-rpc.js";

@@ -19,7 +19,16 @@ import {
 import type { CallerCheck } from "./caller-check.js";
 import { formatMaintenanceReport } from "./maintenance-report.js";
 import type { PeerHandler } from "./network.js";
-import { BodyTooLargeError, historyHeaders, idOf, idsOf, ifReadyHeader, pathOf, advertisesTenants, wholeBody } from "./peer-client.js";
+import {
+  BodyTooLargeError,
+  historyHeaders,
+  idOf,
+  idsOf,
+  ifReadyHeader,
+  pathOf,
+  advertisesTenants,
+  wholeBody,
+} from "./peer-client.js";
 import * as words from "./peer-error-texts.js";
 import { founderPath, type Founder, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 

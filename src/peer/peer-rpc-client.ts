@@ -19,7 +19,16 @@ import {
 } from "../proto/index.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { parseMaintenanceReport } from "./maintenance-report.js";
-import { advertisesTenants, historyHeader, idOf, idsOf, ifReadyHeader, PeerUrls, wholeBody, type PeerRequest } from "./peer-client.js";
+import {
+  advertisesTenants,
+  historyHeader,
+  idOf,
+  idsOf,
+  ifReadyHeader,
+  PeerUrls,
+  wholeBody,
+  type PeerRequest,
+} from "./peer-client.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import {
   compactedText,

@@ -119,7 +119,8 @@ describe("the tiers", () => {
         [name, `${name}.test.ts`].some((path) => existsSync(join(packageRoot(), path))),
         name,
       );
-    for (const name of [...extendedFiles, ...longFiles]) assert.ok(existsSync(join(packageRoot(), `${name}.test.ts`)), name);
+    for (const name of [...extendedFiles, ...longFiles])
+      assert.ok(existsSync(join(packageRoot(), `${name}.test.ts`)), name);
   });
 
   test("a mixed file does not import node:test's `test`, which would run in both tiers", () => {

@@ -51,7 +51,9 @@ function isServedByLearners({ method, bytes, messageStart, messageEnd }: CallBat
 }
 
 /** Whether each method changes the cluster's members or its version. */
-const changesCluster = servedMethods.map(({ path }) => /\.Cluster\/(?!MemberList$)|\/(Downgrade|Replace|Abandon)$/.test(path));
+const changesCluster = servedMethods.map(({ path }) =>
+  /\.Cluster\/(?!MemberList$)|\/(Downgrade|Replace|Abandon)$/.test(path),
+);
 
 /** Returns true if this member is a learner that must reject the current call. */
 export function isRejectedAsLearner({ cluster: { view } }: MemberCore, record: CallBatchReader): boolean {

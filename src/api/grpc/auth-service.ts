@@ -6,7 +6,14 @@
  */
 import { copyOf, type Logger } from "../../platform/base/index.js";
 import { isNameTooLong, passwordBytesMax, type Tokens } from "../../state/auth/index.js";
-import { ErrAuthFailed, ErrGrantAmbiguous, ErrNameTooLong, ErrPasswordTooLong, EtcdError, toStatus } from "../../proto/errors/index.js";
+import {
+  ErrAuthFailed,
+  ErrGrantAmbiguous,
+  ErrNameTooLong,
+  ErrPasswordTooLong,
+  EtcdError,
+  toStatus,
+} from "../../proto/errors/index.js";
 import { callRecord } from "../../platform/native/index.js";
 import {
   decodeAuthRoleAddRequest,

@@ -336,7 +336,8 @@ test("stores attributes and versions, and fails on a cluster version above ours"
     harness.events.map(({ type }) => type),
     ["members", "clusterVersion"],
   );
-  assert.throws(() => harness.applyAsFollower({ clusterMemberAttrSet: { memberID: 99n } }), /unknown member 63/);
+  harness.applyAsFollower({ clusterMemberAttrSet: { memberID: 99n } });
+  assert.match(text("members", "63"), /"isLearner":true/, "a member that runs is added, even if it is unknown");
   const other = await Harness.open();
   assert.throws(
     () => other.applyAsFollower({ clusterVersionSet: { ver: "3.8.0" } }),

@@ -39,10 +39,21 @@ import {
   encodeUnlockRequest,
   decodeUnlockResponse,
 } from "./lock.js";
-import { ReplaceRequestDescriptor, encodeReplaceRequest } from "./replacement.js";
+import {
+  ReplaceRequestDescriptor,
+  encodeReplaceRequest,
+  AbandonRequestDescriptor,
+  encodeAbandonRequest,
+  ReadinessRequestDescriptor,
+  ReadinessResponseDescriptor,
+  encodeReadinessRequest,
+  decodeReadinessResponse,
+} from "./replacement.js";
 import {
   MemberAddResponseDescriptor,
   decodeMemberAddResponse,
+  MemberRemoveResponseDescriptor,
+  decodeMemberRemoveResponse,
   RangeRequestDescriptor,
   RangeResponseDescriptor,
   encodeRangeRequest,
@@ -92,9 +103,7 @@ import {
   MemberAddRequestDescriptor,
   encodeMemberAddRequest,
   MemberRemoveRequestDescriptor,
-  MemberRemoveResponseDescriptor,
   encodeMemberRemoveRequest,
-  decodeMemberRemoveResponse,
   MemberUpdateRequestDescriptor,
   MemberUpdateResponseDescriptor,
   encodeMemberUpdateRequest,
@@ -304,6 +313,18 @@ export const replacementRpc = {
     path: "/replacementpb.Replacement/Replace",
     encode: encodeReplaceRequest,
     decode: decodeMemberAddResponse,
+    isRepeatable: false,
+  },
+  Abandon: {
+    path: "/replacementpb.Replacement/Abandon",
+    encode: encodeAbandonRequest,
+    decode: decodeMemberRemoveResponse,
+    isRepeatable: false,
+  },
+  Readiness: {
+    path: "/replacementpb.Replacement/Readiness",
+    encode: encodeReadinessRequest,
+    decode: decodeReadinessResponse,
     isRepeatable: false,
   },
 } as const;
@@ -720,6 +741,24 @@ export const methods: readonly MethodDescriptor[] = [
     serverStreams: false,
     request: ReplaceRequestDescriptor,
     response: MemberAddResponseDescriptor,
+  },
+  {
+    path: "/replacementpb.Replacement/Abandon",
+    service: "replacementpb.Replacement",
+    name: "Abandon",
+    clientStreams: false,
+    serverStreams: false,
+    request: AbandonRequestDescriptor,
+    response: MemberRemoveResponseDescriptor,
+  },
+  {
+    path: "/replacementpb.Replacement/Readiness",
+    service: "replacementpb.Replacement",
+    name: "Readiness",
+    clientStreams: false,
+    serverStreams: false,
+    request: ReadinessRequestDescriptor,
+    response: ReadinessResponseDescriptor,
   },
   {
     path: "/etcdserverpb.KV/Range",

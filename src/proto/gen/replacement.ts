@@ -2,18 +2,29 @@
 
 import { describeMessage, type MessageDescriptor as Described } from "../descriptor.js";
 import * as wire from "../wire.js";
+import {
+  ResponseHeaderDescriptor,
+  type ResponseHeader,
+  type ResponseHeaderInit,
+  newResponseHeader,
+  mergeResponseHeader,
+  sizeResponseHeader,
+  writeResponseHeader,
+} from "./rpc.js";
 
 export interface ReplaceRequest {
   ID: bigint;
   peerURLs: string[];
+  inPlace: boolean;
 }
 export interface ReplaceRequestInit {
   ID?: bigint | undefined;
   peerURLs?: readonly string[] | undefined;
+  inPlace?: boolean | undefined;
 }
 
 export function newReplaceRequest(): ReplaceRequest {
-  return { ID: 0n, peerURLs: [] };
+  return { ID: 0n, peerURLs: [], inPlace: false };
 }
 
 export function mergeReplaceRequest(m: ReplaceRequest, r: wire.WireReader, end: number): void {
@@ -26,6 +37,10 @@ export function mergeReplaceRequest(m: ReplaceRequest, r: wire.WireReader, end: 
       }
       case 18: {
         m.peerURLs.push(r.string(end));
+        break;
+      }
+      case 24: {
+        m.inPlace = r.bool(end);
         break;
       }
       default:
@@ -49,6 +64,9 @@ export function sizeReplaceRequest(m: ReplaceRequestInit): number {
     for (const value of m.peerURLs) {
       size += 1 + wire.sizeString(value);
     }
+  if (m.inPlace) {
+    size += 1 + 1;
+  }
   return size;
 }
 export function writeReplaceRequest(m: ReplaceRequestInit, bytes: Uint8Array, at: number): number {
@@ -61,6 +79,10 @@ export function writeReplaceRequest(m: ReplaceRequestInit, bytes: Uint8Array, at
       bytes[at++] = 18;
       at = wire.writeString(value, bytes, at);
     }
+  if (m.inPlace) {
+    bytes[at++] = 24;
+    bytes[at++] = m.inPlace ? 1 : 0;
+  }
   return at;
 }
 export function encodeReplaceRequest(m: ReplaceRequestInit): Uint8Array {
@@ -74,5 +96,194 @@ export const ReplaceRequestDescriptor: Described = /* @__PURE__ */ describeMessa
   () => [
     [1, "ID", "uint64"],
     [2, "peerURLs", "string", { repeated: true }],
+    [3, "in_place", "bool"],
+  ],
+);
+
+export interface AbandonRequest {
+  ID: bigint;
+}
+export interface AbandonRequestInit {
+  ID?: bigint | undefined;
+}
+
+export function newAbandonRequest(): AbandonRequest {
+  return { ID: 0n };
+}
+
+export function mergeAbandonRequest(m: AbandonRequest, r: wire.WireReader, end: number): void {
+  while (r.at < end) {
+    const tag = r.tag(end);
+    switch (tag) {
+      case 8: {
+        m.ID = r.uint64(end);
+        break;
+      }
+      default:
+        r.skip(tag, end);
+    }
+  }
+}
+
+export function decodeAbandonRequest(bytes: Uint8Array, start = 0, end = bytes.length): AbandonRequest {
+  const m = newAbandonRequest();
+  mergeAbandonRequest(m, new wire.WireReader(bytes, start), end);
+  return m;
+}
+
+export function sizeAbandonRequest(m: AbandonRequestInit): number {
+  let size = 0;
+  if (m.ID !== undefined && m.ID !== 0n) {
+    size += 1 + wire.sizeVarint64(m.ID);
+  }
+  return size;
+}
+export function writeAbandonRequest(m: AbandonRequestInit, bytes: Uint8Array, at: number): number {
+  if (m.ID !== undefined && m.ID !== 0n) {
+    bytes[at++] = 8;
+    at = wire.writeVarint64(m.ID, bytes, at);
+  }
+  return at;
+}
+export function encodeAbandonRequest(m: AbandonRequestInit): Uint8Array {
+  const bytes = new Uint8Array(sizeAbandonRequest(m));
+  writeAbandonRequest(m, bytes, 0);
+  return bytes;
+}
+
+export const AbandonRequestDescriptor: Described = /* @__PURE__ */ describeMessage(
+  "replacementpb.AbandonRequest",
+  () => [[1, "ID", "uint64"]],
+);
+
+export interface ReadinessRequest {
+  ID: bigint;
+}
+export interface ReadinessRequestInit {
+  ID?: bigint | undefined;
+}
+
+export function newReadinessRequest(): ReadinessRequest {
+  return { ID: 0n };
+}
+
+export function mergeReadinessRequest(m: ReadinessRequest, r: wire.WireReader, end: number): void {
+  while (r.at < end) {
+    const tag = r.tag(end);
+    switch (tag) {
+      case 8: {
+        m.ID = r.uint64(end);
+        break;
+      }
+      default:
+        r.skip(tag, end);
+    }
+  }
+}
+
+export function decodeReadinessRequest(bytes: Uint8Array, start = 0, end = bytes.length): ReadinessRequest {
+  const m = newReadinessRequest();
+  mergeReadinessRequest(m, new wire.WireReader(bytes, start), end);
+  return m;
+}
+
+export function sizeReadinessRequest(m: ReadinessRequestInit): number {
+  let size = 0;
+  if (m.ID !== undefined && m.ID !== 0n) {
+    size += 1 + wire.sizeVarint64(m.ID);
+  }
+  return size;
+}
+export function writeReadinessRequest(m: ReadinessRequestInit, bytes: Uint8Array, at: number): number {
+  if (m.ID !== undefined && m.ID !== 0n) {
+    bytes[at++] = 8;
+    at = wire.writeVarint64(m.ID, bytes, at);
+  }
+  return at;
+}
+export function encodeReadinessRequest(m: ReadinessRequestInit): Uint8Array {
+  const bytes = new Uint8Array(sizeReadinessRequest(m));
+  writeReadinessRequest(m, bytes, 0);
+  return bytes;
+}
+
+export const ReadinessRequestDescriptor: Described = /* @__PURE__ */ describeMessage(
+  "replacementpb.ReadinessRequest",
+  () => [[1, "ID", "uint64"]],
+);
+
+export interface ReadinessResponse {
+  header: ResponseHeader | undefined;
+  missingStep: string;
+}
+export interface ReadinessResponseInit {
+  header?: ResponseHeaderInit | undefined;
+  missingStep?: string | undefined;
+}
+
+export function newReadinessResponse(): ReadinessResponse {
+  return { header: undefined, missingStep: "" };
+}
+
+export function mergeReadinessResponse(m: ReadinessResponse, r: wire.WireReader, end: number): void {
+  while (r.at < end) {
+    const tag = r.tag(end);
+    switch (tag) {
+      case 10: {
+        const value = (m.header ??= newResponseHeader());
+        const stop = r.enter(end);
+        mergeResponseHeader(value, r, stop);
+        r.leave();
+        break;
+      }
+      case 18: {
+        m.missingStep = r.string(end);
+        break;
+      }
+      default:
+        r.skip(tag, end);
+    }
+  }
+}
+
+export function decodeReadinessResponse(bytes: Uint8Array, start = 0, end = bytes.length): ReadinessResponse {
+  const m = newReadinessResponse();
+  mergeReadinessResponse(m, new wire.WireReader(bytes, start), end);
+  return m;
+}
+
+export function sizeReadinessResponse(m: ReadinessResponseInit): number {
+  let size = 0;
+  if (m.header !== undefined) {
+    size += 1 + wire.sizeDelimited(sizeResponseHeader(m.header));
+  }
+  if (m.missingStep !== undefined && m.missingStep.length > 0) {
+    size += 1 + wire.sizeString(m.missingStep);
+  }
+  return size;
+}
+export function writeReadinessResponse(m: ReadinessResponseInit, bytes: Uint8Array, at: number): number {
+  if (m.header !== undefined) {
+    bytes[at++] = 10;
+    at = wire.writeVarint(sizeResponseHeader(m.header), bytes, at);
+    at = writeResponseHeader(m.header, bytes, at);
+  }
+  if (m.missingStep !== undefined && m.missingStep.length > 0) {
+    bytes[at++] = 18;
+    at = wire.writeString(m.missingStep, bytes, at);
+  }
+  return at;
+}
+export function encodeReadinessResponse(m: ReadinessResponseInit): Uint8Array {
+  const bytes = new Uint8Array(sizeReadinessResponse(m));
+  writeReadinessResponse(m, bytes, 0);
+  return bytes;
+}
+
+export const ReadinessResponseDescriptor: Described = /* @__PURE__ */ describeMessage(
+  "replacementpb.ReadinessResponse",
+  () => [
+    [1, "header", "message", { of: () => ResponseHeaderDescriptor }],
+    [2, "missing_step", "string"],
   ],
 );

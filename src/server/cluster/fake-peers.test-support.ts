@@ -8,7 +8,10 @@ interface RecordedRequest {
   readonly respond: (respond: PeerRpcResponse) => void;
 }
 
-export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsReplacement" | "supportsConditions"> {
+export class FakePeers implements Pick<
+  PeerNetwork,
+  "activeSince" | "sendRequest" | "supportsReplacement" | "supportsConditions"
+> {
   /** Requests that the test has not responded to yet. */
   readonly pending: RecordedRequest[] = [];
   /** The time since which each peer has been connected, by member ID. */

@@ -36,7 +36,9 @@ function missingStep({ name }: Member, report: ReadinessReport | null, commitInd
   if (name === "") return "start";
   if (report === null) return "respond at its peer URL";
   if (report.unreached.length > 0) return `reach the peer URL of ${report.unreached.map(memberIdText).join(" and ")}`;
-  return report.appliedIndex < commitIndex ? `catch up: applied ${report.appliedIndex} of ${commitIndex} entries` : null;
+  return report.appliedIndex < commitIndex
+    ? `catch up: applied ${report.appliedIndex} of ${commitIndex} entries`
+    : null;
 }
 
 export class Readiness {

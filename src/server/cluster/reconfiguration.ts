@@ -34,7 +34,14 @@ import type { RaftNode } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import type { ClusterView } from "./cluster-view.js";
-import { noopCancel, rejected, type ConfChangeDone, type ConfChangeOutcome, type ConfChanges, type CancelWait } from "./conf-changes.js";
+import {
+  noopCancel,
+  rejected,
+  type ConfChangeDone,
+  type ConfChangeOutcome,
+  type ConfChanges,
+  type CancelWait,
+} from "./conf-changes.js";
 import type { LeaderCall, LeaderCalls } from "../requests/leader-calls.js";
 import { ConfChangeType } from "../../proto/index.js";
 
@@ -146,7 +153,9 @@ export class Reconfiguration {
     const validate = (): EtcdError | null => {
       if (view.members.get(newId)?.isLearner === false) return new ErrNoReplacement();
       // The condition can fail only after the old member has lost its vote.
-      const isObserved = view.others.every(({ id, isLearner }) => isLearner || id === oldId || network.supportsConditions(id));
+      const isObserved = view.others.every(
+        ({ id, isLearner }) => isLearner || id === oldId || network.supportsConditions(id),
+      );
       return raft.isLeader || isObserved ? null : new ErrNotLeader();
     };
     const context = formatContext(view.members.get(newId)!, { onlyIfLearner: true });
@@ -173,11 +182,15 @@ export class Reconfiguration {
     const call: LeaderCall = {
       runLocally: () => (cancel = this.promoteAsLeader(id, done, () => leaderCalls.begin(call))),
       forward: (leader, retry) =>
-        network.sendRequest(leader, { topic: "promote", id, token, ...(id === localId && { ifReady: true }) }, (response) => {
-          if (response === null) retry();
-          else if (leaderCalls.end(call))
-            done("value" in response ? { members: response.value, error: null } : rejected(response.error));
-        }),
+        network.sendRequest(
+          leader,
+          { topic: "promote", id, token, ...(id === localId && { ifReady: true }) },
+          (response) => {
+            if (response === null) retry();
+            else if (leaderCalls.end(call))
+              done("value" in response ? { members: response.value, error: null } : rejected(response.error));
+          },
+        ),
       fail: (error) => done(rejected(error)),
     };
     leaderCalls.begin(call);

@@ -44,7 +44,10 @@ function harness(members: readonly Member[], batches: readonly EntryBatch[] = []
 }
 
 test("swaps only for a learner that is ready, and still responds", () => {
-  const { replacer, calls, checks, progress } = harness([member(1n, { replacedBy: 4n }), member(4n, { isLearner: true })]);
+  const { replacer, calls, checks, progress } = harness([
+    member(1n, { replacedBy: 4n }),
+    member(4n, { isLearner: true }),
+  ]);
   replacer.tick();
   replacer.tick();
   assert.equal(checks.length, 1);

@@ -8,7 +8,13 @@ import { bufferBytes, fail, memoryBudget } from "../../platform/base/index.js";
 import type { ActiveAlarm } from "../../apply/index.js";
 import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
 import type { ConfChangeType, ConfState } from "../../proto/index.js";
-import { applyConfChange, withLearners, compareMajorMinor, memberIdText, parseVersion } from "../../state/membership/index.js";
+import {
+  applyConfChange,
+  withLearners,
+  compareMajorMinor,
+  memberIdText,
+  parseVersion,
+} from "../../state/membership/index.js";
 import { decodeReadContext, none, type Heartbeat, type Message, type Proposal } from "../../raft/index.js";
 import { Cluster } from "../cluster/cluster.js";
 import { CorruptionChecks } from "../cluster/corruption-checks.js";

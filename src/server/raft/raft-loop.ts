@@ -301,7 +301,7 @@ export class RaftLoop {
    * snapshot that is still being installed.
    */
   get storedIndex(): number {
-    return Math.min(this.#options.apply.progress.appliedIndex, this.node.log.durableIndex);
+    return Math.min(this.#options.apply.progress.appliedIndex, this.node.durableIndex);
   }
 
   /** Called when the apply thread reports progress. */

@@ -2,7 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch, EntryType, silentLogger } from "../../platform/base/index.js";
-import { ConfChangeType, decodeRaftConfChange, emptyConfState, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
+import {
+  ConfChangeType,
+  decodeRaftConfChange,
+  emptyConfState,
+  encodeRaftConfChange,
+  type ConfState,
+} from "../../proto/index.js";
 import { applyConfChange, applyJointChange, encodeSwap } from "../../state/membership/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { forceNewCluster } from "./force-new-cluster.js";

@@ -7,7 +7,12 @@
  * --force-new-cluster-keep-wal is set. Thread: main, at startup.
  */
 import { EntryType, type EntryBatch, type Logger } from "../../platform/base/index.js";
-import { applyConfChange, applyJointChange, formatPromoteContext, readConfChange } from "../../state/membership/index.js";
+import {
+  applyConfChange,
+  applyJointChange,
+  formatPromoteContext,
+  readConfChange,
+} from "../../state/membership/index.js";
 import { ConfChangeType, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
 import { confChangeEntries, type ReplayedLog } from "../bootstrap/bootstrap.js";

@@ -41,7 +41,16 @@ import {
   type User as StoredUser,
 } from "../../proto/index.js";
 import { Bucket, nameBytesMax, type Backend, type SmallBucket } from "../../storage/backend/index.js";
-import { applyGrant, hasRange, isAmbiguous, needsRevoke, planNextToEtcd, unorderedKeysOf, withPermissions, type GrantPlan } from "./grants.js";
+import {
+  applyGrant,
+  hasRange,
+  isAmbiguous,
+  needsRevoke,
+  planNextToEtcd,
+  unorderedKeysOf,
+  withPermissions,
+  type GrantPlan,
+} from "./grants.js";
 import { bytesOfName, nameFromBytes } from "./names.js";
 import type { RightsChange } from "./rights-replica.js";
 import { mergeRights, type Rights, type RoleExtensions, rootName } from "./rights.js";

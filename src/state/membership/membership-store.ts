@@ -34,7 +34,8 @@ const removedMark = Buffer.from("removed");
 /** The oldest storage schema that records its own version. */
 const storageVersionMin: Version = { major: 3, minor: 6, patch: 0 };
 
-const isAddition = (type: ConfChangeType): boolean => type === ConfChangeType.AddNode || type === ConfChangeType.AddLearnerNode;
+const isAddition = (type: ConfChangeType): boolean =>
+  type === ConfChangeType.AddNode || type === ConfChangeType.AddLearnerNode;
 
 function memberKey(id: bigint): Uint8Array {
   return Buffer.from(memberIdText(id));
@@ -186,7 +187,9 @@ export class MembershipStore implements Membership {
     // A tool that replays a Raft log does not know --max-learners, and takes no part in elections.
     if (localId !== 0n) {
       if (change?.type === ConfChangeType.AddNode)
-        throw new MembershipError(`the cluster has added voter ${memberId}, but this member has not; replace this member`);
+        throw new MembershipError(
+          `the cluster has added voter ${memberId}, but this member has not; replace this member`,
+        );
       const fields = { ...this.#logFields(), "member-id": memberId, "max-learners": learnersMax };
       logger.error("members disagreed on adding a learner; remove it, and add it again", fields);
     }

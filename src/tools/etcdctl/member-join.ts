@@ -21,6 +21,8 @@ import { orFail, type Session } from "./session.js";
 
 const pollMs = 250;
 const attemptMs = 5000;
+/** Timeout of a check of readiness. It exceeds the time for which the endpoint waits for a learner that hangs. */
+const readinessMs = 10_000;
 
 const manualProcedure =
   "Replace it in separate steps: `member add --learner --promote`, then `member remove` (docs/operation.md)";
@@ -96,7 +98,7 @@ export class Join {
     const member = members.find((each) => each.peerURLs.toSorted().join() === peerURLs.toSorted().join());
     if (member === undefined || (member.name !== "" && member.name !== name)) return null;
     // A voter that is down is more likely a failed member, which the operator has forgotten to remove.
-    if (!member.isLearner && (await orFail(this.#missingStep(member, deadline))) !== "") return null;
+    if (!member.isLearner && (await orFail(this.#missingStep(member))) !== "") return null;
     return formatted(clusterRpc.MemberAdd).decode(encodeMemberAddResponse({ header, member, members }));
   }
 
@@ -105,7 +107,7 @@ export class Join {
     await this.#repeat(async (deadline) => {
       const { added } = await this.#list(newId, deadline);
       if (!added.isLearner) return true;
-      if (!(await this.#isReady(added, deadline))) return null;
+      if (!(await this.#isReady(added))) return null;
       try {
         return await this.#client.invoke(clusterRpc.MemberPromote, { ID: newId }, { deadline });
       } catch (error) {
@@ -125,7 +127,7 @@ export class Join {
       if (old === undefined && !added.isLearner) return true;
       if (old?.replacedBy !== newId)
         throw failure("another membership change has ended the replacement; check `member list`");
-      if (added.isLearner) await this.#isReady(added, deadline);
+      if (added.isLearner) await this.#isReady(added);
       return null;
     });
   }
@@ -145,15 +147,16 @@ export class Join {
   }
 
   /** Returns whether the member is ready to vote, and otherwise prints what it still has to do. */
-  async #isReady(member: Member, deadline: number): Promise<boolean> {
-    const step = await this.#missingStep(member, deadline);
+  async #isReady(member: Member): Promise<boolean> {
+    const step = await this.#missingStep(member);
     if (step) this.#report(`Waiting for member ${member.ID.toString(16)} to ${step}`);
     return !step;
   }
 
   /** Returns "" if the member is ready, and null if the endpoint runs etcd or an earlier release, and cannot tell. */
-  async #missingStep({ ID, name }: Member, deadline: number): Promise<string | null> {
+  async #missingStep({ ID, name }: Member): Promise<string | null> {
     if (name === "") return "start";
+    const deadline = Math.min(this.#endMs, performance.now() + readinessMs);
     try {
       return (await this.#client.invoke(replacementRpc.Readiness, { ID }, { deadline })).missingStep;
     } catch (error) {
@@ -167,9 +170,13 @@ export class Join {
     this.#reported = text;
   }
 
+  get #endMs(): number {
+    return this.#session.isTimeoutGiven ? this.#session.deadline : Infinity;
+  }
+
   /** Repeats `attempt` while it returns null, or fails for a reason that can pass. */
   async #repeat<T>(attempt: (deadline: number) => Promise<T | null>): Promise<T> {
-    const endMs = this.#session.isTimeoutGiven ? this.#session.deadline : Infinity;
+    const endMs = this.#endMs;
     while (performance.now() < endMs) {
       try {
         const result = await attempt(Math.min(endMs, performance.now() + attemptMs));

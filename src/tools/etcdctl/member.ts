@@ -113,7 +113,9 @@ A voting member counts toward the quorum at once, even before it runs. It is saf
     if (promote && !learner) throw badArguments("--promote requires --learner");
     const session = await Session.of(invocation);
     const join = promote ? await Join.of(session) : null;
-    const result = (await join?.findAdded(name, peerURLs)) ?? (await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: learner })));
+    const result =
+      (await join?.findAdded(name, peerURLs)) ??
+      (await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: learner })));
     showAdded(session.display, result, name, invocation.flags["peer-urls"]);
     if (join === null) return;
     const { header, member } = result.response;

@@ -1,5 +1,6 @@
 /** Tests `etcdctl member replace`: resuming, abandoning and rejecting it, and recovery from the middle of it. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -14,7 +15,7 @@ import {
   until,
 } from "../../support/index.js";
 import type { ClusterMember } from "../../support/index.js";
-import { runOwnEtcdctl } from "../own-etcdctl.js";
+import { ownEtcdctl, runOwnEtcdctl } from "../own-etcdctl.js";
 import { runProgram } from "../pair.js";
 import { endpointsFlag, hexId, ReplaceCommand, spareMember } from "./replace-command.js";
 
@@ -148,11 +149,16 @@ test("a joint configuration survives a restart and --force-new-cluster, and is n
   await new ReplaceCommand(cluster, oldId, learner, [endpointsFlag([added])]).fails(/not found/);
   const add = ["member", "add", learner.name, "--learner", "--promote", `--peer-urls=${learner.peerUrl}`];
   await learner.member!.kill();
-  await until(async () => {
-    const output = await etcdctl(added, ...add, "--command-timeout=2s");
-    assert.doesNotMatch(output, /promoted/);
-    return output.includes("to respond at its peer URL");
-  }, "the command says what it waits for");
+  let output = "";
+  await until(
+    async () => {
+      const args = [endpointsFlag([added]), ...add, "--command-timeout=2s"];
+      output = await new Promise((resolve) => execFile(ownEtcdctl, args, (_, ...texts) => resolve(texts.join(""))));
+      assert.doesNotMatch(output, /promoted/);
+      return output.includes("to respond at its peer URL");
+    },
+    () => `the command says what it waits for: ${output}`,
+  );
   learner.relaunch();
   for (let run = 0; run < 2; run++) assert.match(await etcdctl(added, ...add), /promoted in cluster/);
 });

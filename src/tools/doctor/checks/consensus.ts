@@ -306,7 +306,7 @@ function reportReplacement(members: readonly MemberState[], old: MemberState, no
     summary: `${old.name} is being replaced by member ${newId}`,
     evidence: [isCatchingUp ? "the new member is still a learner" : "the new member is a voter"],
     fix: isCatchingUp
-      ? `Start the new member: the cluster completes the replacement once it has caught up. To abandon it instead, run \`etcdctl member replace ${old.id.toString(16)} --abandon\`.`
+      ? `Start the new member: the cluster completes the replacement once it has caught up. To abandon it instead, run \`etcdctl member replace ${old.id!.toString(16)} --abandon\`.`
       : "Keep both members running: the cluster completes the replacement as soon as the old and the new voters each have a quorum.",
   });
 }
