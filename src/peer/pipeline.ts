@@ -64,10 +64,10 @@ export class Pipeline {
   }
 
   /**
-   * Called when a probe has failed. The peer's host may have been reset, which does not close a snapshot's connection.
-   * A transfer therefore fails unless it makes progress within the ordinary timeout.
+   * Called when a probe fails, or the peer opens a stream. A reset of its host would not have closed the connection of a
+   * snapshot, so a transfer now fails unless it makes progress within the ordinary timeout.
    */
-  probeFailed(): void {
+  peerMayHaveReset(): void {
     for (const request of this.#snapshotRequests) request.setTimeout(this.#options.idleTimeoutMs);
   }
 
