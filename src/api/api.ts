@@ -68,6 +68,8 @@ export interface Api {
    * it, once the member is ready, and the main thread serves health probes until it listens.
    */
   dataDirHeld(): void;
+  /** Starts to report the server's state on the metrics listeners. Must be called before `serve`. */
+  attach(server: EtcdServer): void;
   /** Connects health checks to the member immediately, and starts accepting calls as soon as the cluster is ready. */
   serve(server: EtcdServer): Promise<void>;
   /** Resumes dispatching calls after backpressure. */
@@ -252,8 +254,11 @@ class ClientApi implements Api {
     return this.#config.listenMetricsUrls.length > 0;
   }
 
-  async serve(server: EtcdServer): Promise<void> {
+  attach(server: EtcdServer): void {
     this.#server = server;
+  }
+
+  async serve(server: EtcdServer): Promise<void> {
     const { core } = server;
     // A diverged member accepts calls only to report its state.
     await Promise.race([core.ready, core.diverged]);
@@ -304,7 +309,10 @@ class ClientApi implements Api {
   }
 
   stateChanged(): void {
-    this.#offline.set(this.#server?.core.withdrawal.isOffline === true);
+    const isOffline = this.#server?.core.withdrawal.isOffline === true;
+    this.#offline.set(isOffline);
+    // A member that restarts on a full disk cannot join the cluster, but its metrics port must say why.
+    this.#isReady ||= isOffline;
     this.#dispatcher?.stateChanged();
     if (this.#server !== null && this.#isReady) this.#http?.setState(stateOf(this.#server), this.#dispatcher !== null);
   }

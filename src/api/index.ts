@@ -7,6 +7,7 @@
  *
  *   const api = startApi(config, { logger, commandLine, fatal, tls });  // opens the listeners
  *   const server = await startServer({ …, methods: api.methodPaths, … });
+ *   api.attach(server);                                                 // reports on the metrics listeners
  *   await api.serve(server);                                            // accepts calls once there is a quorum
  *   await api.close();
  *

@@ -308,6 +308,11 @@ export class ApplyThread {
       case "reusable":
         if (!this.#failed) this.#dependencies.post({ type: "reusable", space: this.#backend.reusableSpace?.() ?? [] });
         return false;
+      case "tombstones": {
+        const bytes = await this.#store.tombstoneBytes(message.ranges, yieldFunction(this.#dependencies));
+        this.#dependencies.post({ type: "tombstones", id: message.id, bytes });
+        return false;
+      }
       case "rootHash":
         this.#dependencies.post({ type: "rootHash", hash: this.#auth.userOf("root")?.password ?? new Uint8Array(0) });
         return false;

@@ -216,6 +216,7 @@ class Member {
       "local-member-id": memberIdText(server.memberId),
       "cluster-id": memberIdText(server.clusterId),
     });
+    api.attach(server);
     void server.core.ready.then(() => (this.#isReady = true));
     if (rootPassword !== null) await requireAuth(server, rootPassword);
     if (rootPassword !== null && !(await server.isRootPassword(rootPassword))) {

@@ -195,6 +195,13 @@ export class RaftNode {
     this.#leading?.transferTo(to);
   }
 
+  /** Steps down, and has `to` campaign at once. Unlike a transfer, this gives up the uncommitted entries that it lacks. */
+  abdicate(to: bigint): void {
+    if (this.#role.kind !== "leader") return;
+    this.#member.send({ kind: "timeoutNow", from: this.id, to, term: this.term });
+    this.stepDown();
+  }
+
   /** Makes this member a follower without a leader, in the same term. */
   stepDown(): void {
     if (this.#role.kind !== "follower" || this.#role.leader !== none) this.#follow(none);

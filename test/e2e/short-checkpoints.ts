@@ -34,4 +34,5 @@ const server = await startServer({
   leaseCheckpointMs,
 });
 addServerMetrics(server);
+api.attach(server);
 await api.serve(server);

@@ -155,6 +155,13 @@ export class CallAuthorizer {
     });
   }
 
+  /** Holds the current call until `check` resolves, and then calls `run` with its result. */
+  holdFor<T>(check: () => Promise<T>, run: (result: T) => void): void {
+    if (this.#held.isFull) return this.#call.fail(new ErrTooManyRequests());
+    const call = this.#held.hold(this.#call.record);
+    void check().then((result) => this.#resume(call, () => run(result)));
+  }
+
   ifAdministrator(run: () => void): void {
     this.ifPermitted(Permission.Administration, 0, 0, run);
   }

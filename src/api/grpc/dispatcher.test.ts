@@ -44,7 +44,7 @@ class Harness {
       unreadCalls: { paused: () => this.reached.push("paused"), read: () => {} },
     },
     isLeader: true,
-    space: { isOutOfSpace: () => false },
+    space: { isOutOfSpace: () => false, admitsAnyDelete: true },
     keyIndex: { rejects: () => false },
     withdrawal: { isOffline: false },
     requests: {

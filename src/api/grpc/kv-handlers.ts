@@ -5,9 +5,19 @@
  *
  * Thread: main. These are the hot path: requests are read in place and never decoded into objects.
  */
-import { ErrCorrupt, ErrNoSpace, GrpcCode, keyIndexFullError, type EtcdError } from "../../proto/errors/index.js";
+import { copyOf } from "../../platform/base/index.js";
 import {
+  ErrCorrupt,
+  ErrNoSpace,
+  GrpcCode,
+  keyIndexFullError,
+  noSpaceToDeleteError,
+  type EtcdError,
+} from "../../proto/errors/index.js";
+import {
+  decodeDeleteRangeRequest,
   type DeleteRangeFields,
+  type DeleteRangeRequest,
   type PutFields,
   type RangeFields,
   RequestField,
@@ -19,7 +29,7 @@ import type { CallContext } from "./call-context.js";
 import type { Throttle } from "./call-throttle.js";
 import { hasBackwardRange, mayBypassNoSpace, mayBypassPermissions } from "./older-releases.js";
 import { KvValidator } from "./validate-kv.js";
-import { hasPut, isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
+import { deletesOf, hasPut, isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
 import type { WriteQueue } from "./write-queue.js";
 
 export class KvHandlers {
@@ -58,8 +68,11 @@ export class KvHandlers {
   deleteRange(throttle: Throttle): void {
     const { bytes, messageStart, messageEnd } = this.#call.record;
     const error = this.#validator.checkDeleteRange(bytes, messageStart, messageEnd);
-    if (error !== undefined) this.#call.fail(error);
-    else if (throttle.admit(firstKey(this.#validator.deleteRange))) this.#call.propose(RequestField.DeleteRange);
+    if (error !== undefined) return this.#call.fail(error);
+    if (!throttle.admit(firstKey(this.#validator.deleteRange))) return;
+    if (this.#server.core.space.admitsAnyDelete) return this.#call.propose(RequestField.DeleteRange);
+    const request = decodeDeleteRangeRequest(bytes.subarray(messageStart, messageEnd));
+    this.#ifDeletesFit([request], () => this.#call.propose(RequestField.DeleteRange));
   }
 
   txn(throttle: Throttle): void {
@@ -68,7 +81,7 @@ export class KvHandlers {
     const { txn } = this.#validator;
     if (!this.requireValidWrite(RequestField.Txn, error, txn)) return;
     if (!throttle.admit(txn) || (hasPut(txn) && !this.#writes.admit(this.#call.record))) return;
-    if (!isTxnReadonly(txn)) this.#proposeTxn(txn);
+    if (!isTxnReadonly(txn)) this.#writeTxn(txn);
     else if (isTxnSerializable(txn)) this.#call.serveLocally();
     else this.#call.readLinearizable();
   }
@@ -93,6 +106,25 @@ export class KvHandlers {
     else if (keyIndex.rejects(field, bytes, messageStart, messageEnd)) this.#call.fail(keyIndexFullError());
     else return true;
     return false;
+  }
+
+  #writeTxn(txn: TxnRequest): void {
+    const deletes = this.#server.core.space.admitsAnyDelete ? null : deletesOf(txn);
+    if (deletes === null || deletes.length === 0) return this.#proposeTxn(txn);
+    this.#ifDeletesFit(deletes, () => {
+      // `txn` refers to the bytes of a batch that is gone by now.
+      this.#validator.checkTxn(...this.#call.request());
+      this.#proposeTxn(this.#validator.txn);
+    });
+  }
+
+  /** Runs `propose` once the disk is known to have room for the tombstones of `deletes`. Otherwise fails the call. */
+  #ifDeletesFit(deletes: readonly DeleteRangeRequest[], propose: () => void): void {
+    const ranges = deletes.map(({ key, rangeEnd }) => ({ key: copyOf(key), rangeEnd: copyOf(rangeEnd) }));
+    this.#authorizer.holdFor(
+      () => this.#server.core.space.admitDelete(ranges),
+      (fits) => (fits ? propose() : this.#call.fail(noSpaceToDeleteError())),
+    );
   }
 
   /** Proposes a transaction, unless this member would reject its entry while an older etcd member would apply it. */

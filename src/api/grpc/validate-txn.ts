@@ -13,6 +13,7 @@ import {
   ErrValueProvided,
 } from "../../proto/errors/index.js";
 import {
+  type DeleteRangeRequest,
   type PutRequest,
   type RangeRequest,
   type RequestOp,
@@ -84,6 +85,14 @@ export function isTxnReadonly(txn: TxnRequest): boolean {
 /** Returns true if a txn contains a put, in either branch and at any depth. */
 export function hasPut(txn: TxnRequest): boolean {
   return txn.success.some(isOrHasPut) || txn.failure.some(isOrHasPut);
+}
+
+/** Returns the deletes in both branches, including those of nested transactions. */
+export function deletesOf({ success, failure }: TxnRequest): DeleteRangeRequest[] {
+  return [...success, ...failure].flatMap(({ request }) => {
+    if (request?.case === "requestTxn") return deletesOf(request.value);
+    return request?.case === "requestDeleteRange" ? [request.value] : [];
+  });
 }
 
 function isOrHasPut({ request }: RequestOp): boolean {

@@ -4,7 +4,8 @@
  *
  * After each batch of --compaction-batch-limit records, it sleeps for --compaction-sleep-interval. After as many removals,
  * it also waits until they are on disk, so that LMDB's writer has less than two batches at a time. It does not wait for
- * fewer: a large store has thousands of batches with few removals each, and a commit can take 100 ms there.
+ * fewer: a large store has thousands of batches with few removals each, and a commit can take 100 ms there. On a nearly
+ * full disk it does, because a removal needs space before it frees any.
  *
  * A check of all records (`record-check.ts`) uses the same scan. It becomes part of the next compaction, if there is one,
  * so that no record disappears before the check has seen it, and frequent compactions cannot starve it.
@@ -257,13 +258,13 @@ export class Compactor {
     const check = this.#onChecked === null ? null : new RecordCheck(backend, store.currentRevision);
     const lastRevision = check?.revision ?? compaction!.scheduled.revision;
     // Make the scheduled revision, and all records that will be removed, durable before removing anything.
-    await backend.flush();
+    let removalsMax = await this.#flush();
     const position = { main: 0, sub: 0 };
     const batch = { records: 0, milliseconds: 0 };
     let flushedRemovals = 0;
     for (;;) {
       if (!this.#mayRun(epoch) || (compaction === null && store.pendingCompactions.length > 0)) return false;
-      const limits = { ...slice, records: Math.min(slice.records, this.#batchLimit - batch.records) };
+      const limits = { ...slice, records: Math.min(slice.records, this.#batchLimit - batch.records, removalsMax) };
       const records = await backend.verifyRecords(position, { ...limits, isBackground: true });
       if (!(await this.#waitForTurn(epoch))) return false;
       const startedAt = clock.now();
@@ -274,17 +275,25 @@ export class Compactor {
       batch.milliseconds += clock.now() - startedAt;
       batch.records += records.length;
       const isDone = records.length === 0 || position.main > lastRevision;
-      if (!isDone && batch.records < this.#batchLimit) continue;
+      const unflushed = (compaction?.removed ?? 0) - flushedRemovals;
+      const isShortOfSpace = removalsMax < this.#batchLimit && unflushed >= removalsMax;
+      if (!isDone && batch.records < this.#batchLimit && !isShortOfSpace) continue;
       if (compaction !== null) metrics.compactionPaused(batch.milliseconds);
       if (isDone) break;
       batch.records = batch.milliseconds = 0;
-      const removals = compaction?.removed ?? 0;
-      const mustFlush = removals - flushedRemovals >= this.#batchLimit;
-      if (mustFlush) flushedRemovals = removals;
-      await Promise.all([mustFlush ? backend.flush() : undefined, sleep(this.#sleepMs)]);
+      const mustFlush = unflushed >= removalsMax;
+      if (mustFlush) flushedRemovals += unflushed;
+      [removalsMax] = await Promise.all([mustFlush ? this.#flush() : removalsMax, sleep(this.#sleepMs)]);
     }
     if (check !== null) this.#endCheck(check);
     return true;
+  }
+
+  /** Flushes the backend, and returns the number of removals after which to do so again. */
+  async #flush(): Promise<number> {
+    const { backend } = this.#options;
+    await backend.flush();
+    return backend.removalsMax?.(this.#batchLimit) ?? this.#batchLimit;
   }
 
   #endCheck(check: RecordCheck): void {

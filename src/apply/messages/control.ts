@@ -7,7 +7,7 @@ import type { ConfChange, DowngradeInfo, Member } from "../../state/membership/i
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
 import type { BackendSizes, ReusableSpace, CopyPace } from "../../storage/backend/index.js";
-import type { KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
+import type { KeyRange, KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
 import type { ProfileRequest } from "../../platform/base/index.js";
 
@@ -291,6 +291,7 @@ export type FromApply =
   | { readonly type: "rootHash"; readonly hash: Uint8Array }
   | { readonly type: "sizes"; readonly sizes: DatabaseSizes }
   | { readonly type: "reusable"; readonly space: ReusableSpace }
+  | { readonly type: "tombstones"; readonly id: number; readonly bytes: number }
   /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
   /**
@@ -335,6 +336,8 @@ export type ToApply =
   | { readonly type: "sizes"; readonly restriction: Restriction | null | undefined }
   /** Requests the free pages of the database. The response is "reusable". */
   | { readonly type: "reusable" }
+  /** Requests the disk space that a delete would take. The response is "tombstones". */
+  | { readonly type: "tombstones"; readonly id: number; readonly ranges: readonly KeyRange[] }
   /** Requests the samples of the replicated state. The response is "samples". */
   | { readonly type: "samples" }
   /** Requests the hash of root's password. The response is "rootHash". */

@@ -447,6 +447,12 @@ export function keyIndexFullError(): EtcdError {
   return new EtcdError(GrpcCode.ResourceExhausted, text);
 }
 
+/** Returns the error for a delete whose tombstones do not fit on the member's disk. */
+export function noSpaceToDeleteError(): EtcdError {
+  const text = `${ErrNoSpace.message}: the disk has no room for this delete; compact, or delete fewer keys at a time`;
+  return new EtcdError(GrpcCode.ResourceExhausted, text);
+}
+
 /** Returns the error for an unparsable request of a unary call. `text` is the parser's message. */
 export function unmarshalRequestError(text: string): EtcdError {
   return new EtcdError(GrpcCode.Internal, `grpc: error unmarshalling request: ${text}`);

@@ -111,6 +111,7 @@ export {
   messageTooLargeError,
   containedPrefixError,
   keyIndexFullError,
+  noSpaceToDeleteError,
   prefixQuotaExceeded,
   unknownMethodError,
   unmarshalMessageError,

@@ -134,3 +134,27 @@ test("free pages are space, but only while every entry in flight fits their runs
   await space.poll();
   assert.equal(space.isLow, false);
 });
+
+test("entries that a new leader has replaced stop counting", async () => {
+  const disk = new FakeDisk(36 * mib);
+  await disk.space.poll();
+  for (let index = 1; index <= 15; index++) disk.space.appended(entry(index, mib));
+  disk.space.appended(entry(1, 0));
+  await nextTurn();
+  disk.flushedIndex = 1;
+  await disk.space.poll();
+  assert.equal(disk.space.isLow, false);
+});
+
+test("tombstones count until they are flushed, and leave space for a compaction", async () => {
+  const disk = new FakeDisk(101 * mib);
+  const admit = (): boolean => disk.space.admitTombstones(50 * mib);
+  await disk.space.poll();
+  assert.deepEqual([admit(), admit()], [true, false]);
+  disk.space.appended(entry(1, 10));
+  for (const flushedIndex of [0, 1]) {
+    disk.flushedIndex = flushedIndex;
+    await disk.space.poll();
+    assert.equal(admit(), flushedIndex === 1);
+  }
+});

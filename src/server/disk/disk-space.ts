@@ -31,8 +31,10 @@ const groupBytes = 64 << 10;
 
 /** The space that must remain, in multiples of the floor. */
 const Margin = {
-  /** To store a peer's entry while NOSPACE is needed. The alarm, deletes and compactions then depend on this member. */
-  Recovery: 1 / 8,
+  /** To store the alarm, the deletes and the compactions of a cluster in which no quorum has space. */
+  Recovery: 1 / 16,
+  /** To accept a client's delete, so that the compaction after it still fits. */
+  Delete: 1 / 8,
   /** To store any entry that a peer sends. */
   Peer: 1 / 4,
   /** To accept a client's write. With less, the disk is low. */
@@ -84,6 +86,10 @@ export class DiskSpace {
   /** Size of the largest entry or request in flight, and of the largest one since the last poll. */
   #largestBytes = 0;
   #largestSincePoll = 0;
+  /** Tombstones of the admitted deletes, in bytes of entries. They are counted with the next append. */
+  #tombstones = 0;
+  /** The last entry that the database had flushed when the last poll began. */
+  #measuredIndex = 0;
 
   constructor(options: DiskSpaceOptions) {
     this.#options = options;
@@ -117,18 +123,21 @@ export class DiskSpace {
 
   /** Records entries that were appended to the WAL and will be written to the database. */
   appended(batch: EntryBatch): void {
-    const { lastIndex, bytes } = batch;
+    const { firstIndex, lastIndex } = batch;
+    const bytes = batch.bytes.length + this.#tombstones;
     const largestBytes = largestEntryBytes(batch);
     this.#noteSize(largestBytes);
-    this.#admitted = this.#admittedBeforePoll = 0;
-    this.#appendedSincePoll += bytes.length;
-    this.#walBytesSincePoll += bytes.length + appendOverheadBytes;
+    this.#admitted = this.#admittedBeforePoll = this.#tombstones = 0;
+    this.#appendedSincePoll += bytes;
+    this.#walBytesSincePoll += batch.bytes.length + appendOverheadBytes;
     const group = this.#unflushed.at(-1);
-    if (group === undefined || group.bytes >= groupBytes)
-      this.#unflushed.push({ lastIndex, bytes: bytes.length, largestBytes });
+    // A new leader has replaced entries. An idle cluster might never reach their indexes again.
+    if (group !== undefined && group.lastIndex >= firstIndex)
+      for (const each of this.#unflushed) each.lastIndex = Math.min(each.lastIndex, firstIndex - 1);
+    if (group === undefined || group.bytes >= groupBytes) this.#unflushed.push({ lastIndex, bytes, largestBytes });
     else {
       group.lastIndex = lastIndex;
-      group.bytes += bytes.length;
+      group.bytes += bytes;
       group.largestBytes = Math.max(group.largestBytes, largestBytes);
     }
     this.#pollIfDue();
@@ -161,6 +170,30 @@ export class DiskSpace {
     return true;
   }
 
+  /** Returns whether a delete may write `bytes` of tombstones. */
+  hasRoomForTombstones(bytes: number): boolean {
+    // The peers of a full member may have less space than it has, and cannot tell from the entry how much it needs.
+    const neededBytes = (this.#isLow ? 2 : 1) * (bytes + databaseBytesPerByte * this.#tombstones);
+    return this.#fits(0, Margin.Delete, 0, neededBytes);
+  }
+
+  /** Like `hasRoomForTombstones`, and counts them as admitted if they fit. */
+  admitTombstones(bytes: number): boolean {
+    const fits = this.hasRoomForTombstones(bytes);
+    if (fits) this.#tombstones += bytes / databaseBytesPerByte;
+    return fits;
+  }
+
+  /**
+   * Returns whether the last poll has measured the entries up to `index`, and no request is only estimated. Until then,
+   * a lack of space may end by itself. Starts that poll as soon as it can.
+   */
+  settle(index: number): boolean {
+    if (this.#measuredIndex >= index && this.#admitted + this.#admittedBeforePoll === 0) return true;
+    if (this.#options.progress.flushedIndex >= index) void this.poll();
+    return false;
+  }
+
   #noteSize(bytes: number): void {
     this.#largestBytes = Math.max(this.#largestBytes, bytes);
     this.#largestSincePoll = Math.max(this.#largestSincePoll, bytes);
@@ -177,12 +210,12 @@ export class DiskSpace {
     if (this.#admitted + this.#walBytesSincePoll >= this.#shares.reserveBytes / pollsPerReserve) void this.poll();
   }
 
-  /** Returns whether the entries in flight and `bytes` more fit, and leave `margin` times the floor. */
-  #fits(bytes: number, margin: number, largestBytes = 0): boolean {
+  /** Returns whether the entries in flight, `bytes` more and the tombstones fit, and leave `margin` times the floor. */
+  #fits(bytes: number, margin: number, largestBytes = 0, tombstoneBytes = 0): boolean {
     const { wal } = this.#options;
     const { freeBytes, reservedBytes, reusable, walFreeBytes, isOneVolume } = this.#usage;
     const newBytes = bytes + this.#admitted + this.#admittedBeforePoll;
-    const databaseBytes = this.#databaseBytesInFlight(newBytes) + margin * this.#shares.floorBytes;
+    const databaseBytes = this.#databaseBytesInFlight(newBytes) + tombstoneBytes + margin * this.#shares.floorBytes;
     const walBytes = newBytes + margin * walFloorShare * wal.segmentBytes;
     // The free space that the WAL takes if its segments are full.
     const growthBytes = wal.segmentBytes + segmentBytesPerByte * (this.#walBytesSincePoll + walBytes);
@@ -218,16 +251,20 @@ export class DiskSpace {
 
   async #measure(): Promise<void> {
     const { volumes, wal, progress } = this.#options;
-    this.#unflushed = this.#unflushed.filter(({ lastIndex }) => lastIndex > progress.flushedIndex);
+    const { flushedIndex } = progress;
+    this.#unflushed = this.#unflushed.filter(({ lastIndex }) => lastIndex > flushedIndex);
     const unflushedBytes = this.#unflushed.reduce((sum, { bytes }) => sum + bytes, 0);
     const [appendedBytes, writtenBytes] = [this.#appendedSincePoll, this.#walBytesSincePoll - wal.room().pendingBytes];
     this.#usage = await volumes.usage();
     this.#shares = volumeShares(this.#usage.volumeBytes);
+    this.#measuredIndex = flushedIndex;
     this.#unflushedAtPoll = unflushedBytes;
     this.#appendedSincePoll -= appendedBytes;
     this.#walBytesSincePoll -= Math.max(0, writtenBytes);
     this.#admittedBeforePoll = this.#admitted;
     this.#admitted = 0;
+    // A delete that no leader accepts is never appended, and must not keep later ones out.
+    this.#tombstones = Math.floor(this.#tombstones / 2);
     this.#largestBytes = this.#unflushed.reduce(
       (max, group) => Math.max(max, group.largestBytes),
       this.#largestSincePoll,

@@ -11,6 +11,7 @@ import {
   type RequestOpInit,
 } from "../../proto/index.js";
 import { message as raftMessage } from "../../peer/messages.test-support.js";
+import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
 import type { DiskState } from "../cluster/publisher.js";
 import { FakeDisk } from "./fake-disk.test-support.js";
@@ -29,8 +30,8 @@ class Harness {
   /** The alarms that the apply thread has written to the alarm board. */
   active: number[] = [noSpace, corrupt];
   readonly disk = new FakeDisk(2 ** 30);
-  readonly withdrawal = { isQuorumFull: true as boolean | null };
-  readonly raft = { leader: 2n, isLeader: false };
+  readonly withdrawal = { isQuorumFull: true as boolean | null, arePeersFull: false };
+  readonly raft = { leader: 2n, isLeader: false, commitIndex: 0 };
   nowMs = 0;
   unblocked = 0;
   dropped = 0;
@@ -220,4 +221,34 @@ test("a member that has stopped following keeps space for the deletes and compac
     await disk.leave(3 << 20);
     assert.equal(guard.admits(raftMessage("append")), isQuorumFull);
   }
+});
+
+test("the space for deletes and compactions is kept from puts, unless the alarm makes them fail", async () => {
+  const { guard, disk } = new Harness("0", 0);
+  await disk.leave(3 << 20);
+  const admits = (field: number): boolean => {
+    const entry = { term: 2, index: 1, type: EntryType.Normal, data: Uint8Array.of(field * 8 + 2, 0) };
+    return guard.admits(raftMessage("append", { entries: [EntryBatch.single(entry)] }));
+  };
+  assert.deepEqual([RequestField.Put, RequestField.Txn, RequestField.Alarm].map(admits), [false, false, true]);
+  guard.alarmsChanged([{ memberId: 2n, alarm: noSpace }]);
+  assert.equal(admits(RequestField.Put), true);
+});
+
+test("a member that drops entries is out of space only once its committed ones are flushed and measured", async () => {
+  const harness = new Harness("0", 0);
+  harness.raft.commitIndex = 2;
+  for (const flushedIndex of [1, 2]) {
+    harness.disk.flushedIndex = flushedIndex;
+    await harness.disk.leave(0);
+    assert.deepEqual([harness.guard.admits(raftMessage("append")), harness.dropped], [false, flushedIndex - 1]);
+  }
+});
+
+test("a member with space rejects puts at once while no quorum has any, and raises no alarm of its own", () => {
+  const harness = new Harness("0", 0);
+  harness.withdrawal.arePeersFull = true;
+  assert.equal(harness.exceeds(RequestField.Put, put(1)), true);
+  harness.guard.rejectWithNoSpace(1);
+  assert.deepEqual([harness.raised, [...harness.failed.keys()]], [0, [1]]);
 });

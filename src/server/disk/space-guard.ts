@@ -6,14 +6,18 @@
  * A low disk raises the alarm only if no quorum has space. Otherwise the member follows the cluster until it has no space
  * for an entry, and then goes offline (withdrawal/health.ts).
  *
+ * A delete needs space too, for its tombstones. It is rejected if it would leave none for a compaction.
+ *
  * A serving learner raises no alarm for its quota either. It only rejects its own clients' writes.
  *
  * Thread: main.
  */
 import { Quota, requestCost, type ActiveAlarm } from "../../apply/index.js";
+import type { EntryBatch } from "../../platform/base/index.js";
 import { ErrNoSpace } from "../../proto/errors/index.js";
-import { AlarmType } from "../../proto/index.js";
+import { AlarmType, RequestField } from "../../proto/index.js";
 import { none, type Append, type Proposal } from "../../raft/index.js";
+import type { KeyRange } from "../../storage/mvcc/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { Publisher } from "../cluster/publisher.js";
@@ -28,14 +32,18 @@ type Dependencies = Pick<
   "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk" | "unblocked"
 > & {
   readonly view: Pick<ClusterView, "isServingLearner">;
-  readonly withdrawal: Pick<Withdrawal, "isQuorumFull">;
+  readonly withdrawal: Pick<Withdrawal, "isQuorumFull" | "arePeersFull">;
   readonly symptoms: Pick<Symptoms, "droppedForSpace">;
-  readonly raft: Pick<RaftLoop, "leader" | "isLeader">;
+  readonly raft: Pick<RaftLoop, "leader" | "isLeader" | "commitIndex">;
   readonly requests: { readonly proposals: Pick<Proposals, "heldBytes"> };
 };
 
 /** How often a member clears an alarm that it may have raised while it could not apply entries. */
 const blindClearsMax = 10;
+/** Upper estimate of the bytes of a key's tombstone per byte that the key takes in the key index. */
+const tombstoneBytesPerIndexByte = 3;
+/** The first byte of each kind of entry that can add data. */
+const addingTags = [RequestField.Put, RequestField.Txn, RequestField.LeaseGrant].map((field) => field * 8 + 2);
 
 export class SpaceGuard {
   readonly #dependencies: Dependencies;
@@ -101,10 +109,13 @@ export class SpaceGuard {
   /** Returns whether the entries of a peer's append or proposal can be stored. If so, they are counted as in flight. */
   admits({ kind, entries }: Append | Proposal): boolean {
     if (this.#disk === undefined) return true;
-    if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(entries, this.#neededAlarm);
-    if (this.#disk.admitEntries(entries, this.#neededAlarm)) return true;
+    // The last of the space is kept from puts, unless the alarm rejects them when they are applied.
+    const isRecovering = this.#neededAlarm && (this.hasNoSpaceAlarm || !entries.some(mayAddData));
+    if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(entries, isRecovering);
+    if (this.#disk.admitEntries(entries, isRecovering)) return true;
+    const { raft, symptoms } = this.#dependencies;
     this.#hasDropped = true;
-    this.#dependencies.symptoms.droppedForSpace();
+    if (this.#disk.settle(raft.commitIndex)) symptoms.droppedForSpace();
     return false;
   }
 
@@ -137,8 +148,9 @@ export class SpaceGuard {
    * that gets the error finds the alarm active.
    */
   rejectWithNoSpace(callId: number): void {
-    const { nowMs, replies } = this.#dependencies;
-    if (!this.#mayRaise || this.#isUndecided) replies.error(callId, new ErrNoSpace());
+    const { nowMs, replies, withdrawal } = this.#dependencies;
+    if (!this.#mayRaise || this.#isUndecided || (withdrawal.arePeersFull && !this.#needsAlarm))
+      replies.error(callId, new ErrNoSpace());
     else this.#pendingRejections.push({ callId, untilMs: nowMs() + this.#timeoutMs });
   }
 
@@ -165,12 +177,13 @@ export class SpaceGuard {
    * `extraBytes` is the space above the quota that containment grants.
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number, extraBytes = 0): boolean {
-    const { heldBytes } = this.#dependencies.requests.proposals;
-    const isAdmitted = this.#disk?.admitWrite(end - start, heldBytes) !== false;
-    const isDiskLow = !isAdmitted && (this.#needsAlarm || (this.#isUndecided && !this.holdsWrites));
+    const { requests, withdrawal } = this.#dependencies;
+    const isAdmitted = this.#disk?.admitWrite(end - start, requests.proposals.heldBytes) !== false;
+    const isDiskLow =
+      withdrawal.arePeersFull || (!isAdmitted && (this.#needsAlarm || (this.#isUndecided && !this.holdsWrites)));
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
-    // `#updateDiskAlarm` proposes the alarm for a low disk.
+    // `#updateDiskAlarm` proposes the alarm, on the members whose disks are low.
     if (isDiskLow && cost > 0) return true;
     if (this.#quota.allows(cost, extraBytes)) return false;
     if (this.#dependencies.view.isServingLearner) return true;
@@ -180,6 +193,18 @@ export class SpaceGuard {
     });
     if (!this.#isRaised) this.#publisher.raiseNoSpace();
     return true;
+  }
+
+  /** Whether the disk has room for the tombstones of all keys. If not, deletes must pass `admitDelete`. */
+  get admitsAnyDelete(): boolean {
+    const { keyIndexBytes } = this.#dependencies.apply.progress;
+    return this.#disk?.hasRoomForTombstones(tombstoneBytesPerIndexByte * keyIndexBytes) !== false;
+  }
+
+  /** Resolves to whether the disk has room to delete the keys in `ranges`. */
+  async admitDelete(ranges: readonly KeyRange[]): Promise<boolean> {
+    const bytes = (await this.#dependencies.apply.tombstoneBytes?.(ranges)) ?? 0;
+    return bytes === 0 || this.#disk?.admitTombstones(bytes) !== false;
   }
 
   /** Called after every poll of the disk, and when the need for the alarm changes. */
@@ -223,4 +248,8 @@ export class SpaceGuard {
     const { memberId } = this.#dependencies.identity;
     return this.#alarms.some((active) => active.memberId === memberId && active.alarm === AlarmType.NOSPACE);
   }
+}
+
+function mayAddData({ bytes, ends }: EntryBatch): boolean {
+  return ends.some((_, i) => addingTags.includes(bytes[ends[i - 1] ?? 0] ?? 0));
 }

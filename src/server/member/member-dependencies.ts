@@ -6,7 +6,7 @@ import type { LoopTimer } from "../../platform/native/index.js";
 import type { RaftLimits } from "../../raft/index.js";
 import type { Member } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
-import type { ApplyReady } from "../requests/apply-client.js";
+import type { ApplyClient, ApplyReady } from "../requests/apply-client.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { Backups } from "../backup/backups.js";
 import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
@@ -21,7 +21,7 @@ import type { StreamSink } from "../requests/replies.js";
 import type { FatalHandler } from "./server-dependencies.js";
 
 /** The interface to the apply thread that a member uses. */
-interface MemberApply extends Applier, CallerTable {
+interface MemberApply extends Applier, CallerTable, Partial<Pick<ApplyClient, "tombstoneBytes">> {
   readonly progress: Readonly<ApplyProgress>;
   /** See `ApplyChannel.revision`. */
   readonly revision: number;

@@ -16,7 +16,7 @@ import type { Logger, ProfileRequest } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import { StoreCorruptError, type CopyPace, type ReusableSpace } from "../../storage/backend/index.js";
-import { RevisionStatus, type KeyValueHash } from "../../storage/mvcc/index.js";
+import { RevisionStatus, type KeyRange, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { CancelTimer, MemberClock } from "../member/clock.js";
 import type { ApplyWorker } from "./apply-worker.js";
@@ -34,6 +34,7 @@ export type ApplyEvent = Exclude<
       | "hashes"
       | "sizes"
       | "reusable"
+      | "tombstones"
       | "samples"
       | "rootHash"
       | "flushed"
@@ -75,6 +76,8 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #pendingSamples: ((samples: readonly StateSample[]) => void)[] = [];
   readonly #flushes = new Map<number, () => void>();
   readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
+  readonly #pendingTombstones = new Map<number, (bytes: number) => void>();
+  #tombstonesId = 0;
   #metricsId = 0;
   #metricsText = "";
   #profileId = 0;
@@ -201,6 +204,15 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
     });
   }
 
+  /** See `MvccStore.tombstoneBytes`. */
+  tombstoneBytes(ranges: readonly KeyRange[]): Promise<number> {
+    const id = ++this.#tombstonesId;
+    return new Promise((resolve) => {
+      this.#pendingTombstones.set(id, resolve);
+      this.#worker.postMessage({ type: "tombstones", id, ranges });
+    });
+  }
+
   /** Returns the hash of root's password, which is empty if there is none. */
   rootPasswordHash(): Promise<Uint8Array> {
     return new Promise((resolve) => {
@@ -256,6 +268,10 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
         return;
       case "reusable":
         this.#pendingReusable.shift()?.(message.space);
+        return;
+      case "tombstones":
+        this.#pendingTombstones.get(message.id)?.(message.bytes);
+        this.#pendingTombstones.delete(message.id);
         return;
       case "rootHash":
         this.#pendingRootHashes.shift()?.(message.hash);

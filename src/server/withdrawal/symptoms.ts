@@ -48,7 +48,7 @@ export class Symptoms {
   readonly #quiet = new StallClock();
   readonly #space = new StallClock();
   readonly #outOfSpace = new StallClock();
-  /** The last index of the Raft log when the member last had no space for the leader's entries or snapshot. */
+  /** The commit index when the member last had no space for the leader's entries or snapshot. */
   #noSpaceIndex: number | null = null;
   /** Committed indexes that are not known to be applied, each with the time at which it was first seen. */
   readonly #commits = new Fifo<{ index: number; readonly seenMs: number }>();
@@ -96,7 +96,7 @@ export class Symptoms {
 
   /** Called when the member drops the leader's entries or snapshot for lack of disk space. */
   droppedForSpace(): void {
-    this.#noSpaceIndex = this.#options.raft.lastIndex;
+    this.#noSpaceIndex = this.#options.raft.commitIndex;
   }
 
   /** Must be called once per heartbeat interval. */
@@ -111,7 +111,7 @@ export class Symptoms {
     this.#database.tick(tickMs, flushedIndex, raft.commitIndex > flushedIndex);
     this.#space.tick(tickMs, 0, disk?.isLow === true);
     // A confirmed read proves that a quorum has committed entries without this member.
-    const isDropping = raft.lastIndex === this.#noSpaceIndex;
+    const isDropping = raft.commitIndex === this.#noSpaceIndex;
     this.#outOfSpace.tick(tickMs, 0, isDropping && requests.reads.confirmedIndex > raft.commitIndex);
     this.#tickLag(tickMs);
     this.#tickSlowDisk(tickMs);

@@ -52,6 +52,8 @@ class Members {
     const leader = (): number => this.leader;
     const node = {
       progress: () => voters.map(({ id }) => ({ id, match: 1 })),
+      log: { lastIndex: 2 },
+      abdicate: (id: bigint) => (this.leader = Number(id)),
       transferLeadership: (id: bigint) => (this.leader = Number(id)),
     };
     this.symptoms = voters.map(() => ({ condition: sound, isWalSlow: false }));
@@ -213,6 +215,23 @@ test("a full member concludes that no quorum has space only from its peers' own 
   members.cuts.add("04").add("14").add("24").add("34");
   assert.equal(verdictAfter(1), false);
   for (const count of [1, 2]) assert.equal(new Members(count).all[0]!.isQuorumFull, true);
+});
+
+test("a leader that commits nothing gives up only if a quorum reports full disks, and knows when that ends", () => {
+  const members = new Members(3).set(1, "full").set(2, "full");
+  const stateAfter = (seconds: number) => (members.after(seconds), [members.leader, members.all[0]!.arePeersFull]);
+  members.transfer.isCommitting = false;
+  members.cuts.add("02");
+  assert.deepEqual(stateAfter(6), [0, false]);
+  members.cuts.clear();
+  // Otherwise the successor would hand leadership back at once.
+  members.set(0, "lagging");
+  assert.deepEqual(stateAfter(1), [1, true]);
+  members.transfer.isCommitting = true;
+  members.set(0, "sound");
+  assert.deepEqual(stateAfter(10), [0, true]);
+  members.set(2, "sound");
+  assert.deepEqual(stateAfter(1), [0, false]);
 });
 
 test("a drain fails if the quorum would depend on a peer whose WAL has stalled", () => {

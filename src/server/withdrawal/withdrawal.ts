@@ -5,9 +5,10 @@
  * Thread: main.
  */
 import type { PeerHealth } from "../../peer/index.js";
-import type { Logger } from "../../platform/base/index.js";
+import type { AlarmBoard, Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { ErrTimeoutLeaderTransfer, ErrUnhealthy, type EtcdError } from "../../proto/errors/index.js";
+import { AlarmType } from "../../proto/index.js";
 import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { LeaderTransfer } from "../cluster/leader-transfer.js";
@@ -35,6 +36,10 @@ const periods = {
   /** The same for a disk that is only slow. */
   slowTransfer: 30,
   drain: 4,
+  /** A leader that has committed nothing for this long stops waiting for its full followers. */
+  blocked: 2,
+  /** Minimum time between two reports of that. */
+  blockedReport: 30,
 } as const;
 
 interface WithdrawalOptions {
@@ -48,6 +53,7 @@ interface WithdrawalOptions {
   readonly requests: Pick<Requests, "flush">;
   readonly barriers: Pick<Barriers, "linearizable">;
   readonly publisher: { readonly isPublished: boolean };
+  readonly alarmBoard?: Pick<AlarmBoard, "read"> | undefined;
   readonly logger: Logger;
   readonly nowMs: () => number;
   readonly stateChanged: () => void;
@@ -69,6 +75,10 @@ export class Withdrawal {
   /** When the member last had no contact with a leader. */
   #cutOffMs = -Infinity;
   #transferMs = -Infinity;
+  /** Since when this member has been a leader that commits none of its entries, or Infinity. */
+  #blockedMs = Infinity;
+  #blockedReportMs = -Infinity;
+  #arePeersFull = false;
 
   constructor(options: WithdrawalOptions) {
     this.#options = options;
@@ -110,6 +120,11 @@ export class Withdrawal {
     return isSettled || !this.#isWithin(periods.firstResponse, this.#surveyMs) ? false : null;
   }
 
+  /** Whether every quorum includes a peer that reports a full disk, however much space this member has. */
+  get arePeersFull(): boolean {
+    return this.#arePeersFull;
+  }
+
   /** Drains the member until `undrain` or a restart. Calls `done` once another member leads, or with an error. */
   drain(done: (error: EtcdError | null) => void): void {
     this.#drain ??= { startMs: this.#options.nowMs(), waiters: [] };
@@ -136,17 +151,31 @@ export class Withdrawal {
 
   /** Must be called once per heartbeat interval, after `Symptoms.tick`. */
   tick(): void {
-    const { symptoms, raft, nowMs } = this.#options;
+    const { symptoms, raft, transfer, nowMs } = this.#options;
     const { condition } = symptoms;
     const isBehind = condition.laggingFor >= periods.suspicion || condition.storage !== null;
     const isDraining = this.#drain !== null || (this.#isDrained && raft.isLeader);
     if (condition.cutOffFor >= periods.suspicion) this.#cutOffMs = nowMs();
     if (isBehind || symptoms.isWalSlow) this.#slowMs = nowMs();
-    if (isBehind || isDraining || condition.cutOffFor >= periods.suspicion) this.#poll();
+    this.#blockedMs = raft.isLeader && !transfer.isCommitting ? Math.min(this.#blockedMs, nowMs()) : Infinity;
+    if (isBehind || isDraining || this.#mayPeersBeFull || condition.cutOffFor >= periods.suspicion) this.#poll();
     else if (this.#surveyMs !== Infinity) this.#endSurvey();
+    this.#arePeersFull = this.#surveyMs !== Infinity && this.#hasFullPeerInEveryQuorum;
     if (this.#drain !== null) this.#continueDrain(this.#drain.startMs, condition);
     this.#update(condition);
+    if (!this.#isWithin(periods.blocked, this.#blockedMs)) this.#checkFullFollowers();
     if (raft.isLeader) this.#handOverIfSick(condition);
+  }
+
+  get #mayPeersBeFull(): boolean {
+    const hasAlarm = this.#options.alarmBoard?.read().includes(AlarmType.NOSPACE) === true;
+    return hasAlarm || this.#arePeersFull || !this.#isWithin(periods.suspicion, this.#blockedMs);
+  }
+
+  get #hasFullPeerInEveryQuorum(): boolean {
+    const { survey, view } = this.#options;
+    const full = survey.voters.filter(({ health }) => health === "full");
+    return full.length > 0 && view.voters.length - full.length < this.#quorum;
   }
 
   get #quorum(): number {
@@ -227,6 +256,28 @@ export class Withdrawal {
     const waiters = this.#drain?.waiters ?? [];
     this.#drain = null;
     for (const done of waiters) done(error);
+  }
+
+  /**
+   * Handles entries that full followers do not store, and that hold up the alarm, deletes and compactions. Only a leader
+   * that lacks those entries can discard them, and only a quorum that lacks them can elect one.
+   */
+  #checkFullFollowers(): void {
+    const { raft, survey, requests, logger, nowMs } = this.#options;
+    const { node } = raft;
+    const full = node
+      .progress()
+      .filter(({ id, match }) => survey.statusOf(id).health === "full" && match < node.log.lastIndex)
+      .toSorted((a, b) => b.match - a.match);
+    const fields = { "full-member-ids": full.map(({ id }) => memberIdText(id)) };
+    if (full.length >= this.#quorum) {
+      logger.warn("giving up leadership, to discard the writes for which no quorum has disk space", fields);
+      node.abdicate(full[0]!.id);
+      requests.flush();
+    } else if (full.length > 0 && !this.#isWithin(periods.blockedReport, this.#blockedReportMs)) {
+      this.#blockedReportMs = nowMs();
+      logger.error("cannot commit writes until a full member has disk space, or a missing one returns", fields);
+    }
   }
 
   /** Transfers leadership to the eligible voter with the highest priority, and then with the longest log. */

@@ -186,6 +186,8 @@ export interface Backend {
   sizes(ageMsMax?: number): BackendSizes;
   /** Measures the free pages. Those that the last commit has freed are included only by a later call. */
   reusableSpace?(): ReusableSpace;
+  /** Returns how many of `wanted` records can be removed between two flushes without filling the disk. At least 1. */
+  removalsMax?(wanted: number): Promise<number>;
   /**
    * Returns free pages to the file system. Reads and writes continue, but no record may be removed until the promise
    * resolves. Rejects without changing anything if there is no space for the copy or copying fails. Only one

@@ -41,6 +41,7 @@ import { paddingOf, sizesOf } from "./sizes.js";
 import { SmallOverlay } from "./small-overlay.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 import { clearUnverifiedMark, distrustDatabase } from "./unverified-mark.js";
+import { growthRoomOf } from "./volume.js";
 import { Waiters } from "./waiters.js";
 
 /** Maximum bytes of unused blocks kept for later segments. */
@@ -49,6 +50,11 @@ const poolBytesMax = bufferBytes(16 << 20);
 const reusableClasses = 16;
 /** Minimum size of the recently freed pages for which an otherwise empty commit is made. */
 const releasedBytesMin = 256 << 10;
+/**
+ * Upper estimate of the space needed per removal in a commit. Each copies a page or two, and the originals become
+ * reusable only two commits later.
+ */
+const removalBytes = 8 * 4096;
 
 export class LmdbBackend implements Backend {
   readonly #options: LmdbBackendOptions;
@@ -460,6 +466,12 @@ export class LmdbBackend implements Backend {
       this.#commitDigests();
     }
     return [...space];
+  }
+
+  async removalsMax(wanted: number): Promise<number> {
+    let bytes = await growthRoomOf(this.#options.dbPath);
+    if (bytes < wanted * removalBytes) bytes += this.reusableSpace()[0] ?? 0;
+    return Math.max(1, Math.min(wanted, Math.floor(bytes / removalBytes)));
   }
 
   async defragment(pace: CopyPace = "normal"): Promise<void> {

@@ -79,3 +79,11 @@ function toVolumeSpace(stats: StatsFs, device: number): VolumeSpace {
   if (blocks === 0) return { freeBytes: Infinity, volumeBytes: Infinity };
   return { freeBytes: usableBlocks(stats, device) * bsize, volumeBytes: blocks * bsize };
 }
+
+/** Returns by how much a file can grow: the free space, and the blocks after its end. Infinity if that is unknown. */
+export function growthRoomOf(path: string): Promise<number> {
+  return Promise.all([stat(path), volumeSpaceAsync(path)]).then(
+    ([{ blocks, size }, { freeBytes }]) => freeBytes + Math.max(0, blocks * 512 - size),
+    () => Infinity,
+  );
+}

@@ -158,3 +158,9 @@ export interface HashResult {
   /** The store's revision when the hash began. */
   readonly currentRevision: number;
 }
+
+/** A key or a range of keys, as in a request. */
+export interface KeyRange {
+  readonly key: Uint8Array;
+  readonly rangeEnd: Uint8Array;
+}

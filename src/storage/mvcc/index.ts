@@ -30,6 +30,7 @@ export {
   type ChangeListener,
   type HashResult,
   type HistoryOptions,
+  type KeyRange,
   type KeyValueHash,
   type LiveUsage,
   type RangeQuery,

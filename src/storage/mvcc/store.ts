@@ -4,13 +4,14 @@
  */
 import { assert, fail, prefixEnd } from "../../platform/base/index.js";
 import type { UsageRequest } from "../../proto/index.js";
-import { Bucket, metaKey, revisionKey, type Backend, type RecordView } from "../backend/index.js";
+import { Bucket, metaKey, revisionKey, storedBytesOf, type Backend, type RecordView } from "../backend/index.js";
 import { Compaction, type ScheduledCompaction } from "./compaction.js";
 import { CompactionHashes } from "./compaction-hashes.js";
 import {
   RevisionStatus,
   type ChangeListener,
   type HashResult,
+  type KeyRange,
   type KeyValueHash,
   type LiveUsage,
   type RangeQuery,
@@ -26,7 +27,7 @@ import { hashStore } from "./hash-store.js";
 import { attachedKeyChunks } from "./index-checkpoint.js";
 import { readIndexed } from "./indexed-record.js";
 import { imageOf } from "./key-index-image.js";
-import { cursorItem, cursorMore, KeyIndex, KeyIndexCursor } from "./key-index.js";
+import { cursorEnd, cursorItem, cursorMore, KeyIndex, KeyIndexCursor } from "./key-index.js";
 import { keyValueOverheadMax, writeKeyOnly, writeRevisions, writeValueAndLease } from "./key-value.js";
 import { RangeScan } from "./range-scan.js";
 import { listChildren, type ChildrenPage, type KeyInterval } from "./prefix-children.js";
@@ -34,6 +35,8 @@ import { readRevisions, restoreFrom, restoreIndex } from "./restore.js";
 
 /** Maximum number of keys visited per cursor call during a delete. */
 const visitMax = 1024;
+/** Upper estimate of the bytes that a tombstone's encoding adds to its key. */
+const tombstoneFramingBytes = 4;
 /** In a large transaction, `keysChanging` is called each time this many more changes have been made. */
 const changesPerNotification = 1024;
 
@@ -177,6 +180,22 @@ export class MvccStore implements Revisions {
     const bytes = Buffer.concat([prefix, prefixEnd(prefix)]);
     const range = [bytes, 0, prefix.length, prefix.length, bytes.length] as const;
     return { keys: this.#index.liveBetween(...range), bytes: this.#index.liveBytesBetween(...range) };
+  }
+
+  /** Estimates the disk space that deleting `ranges` would take. `pause` is awaited between time slices. */
+  async tombstoneBytes(ranges: readonly KeyRange[], pause: () => Promise<void>): Promise<number> {
+    const cursor = new KeyIndexCursor(this.#index);
+    let [bytes, steps] = [0, 0];
+    for (const { key, rangeEnd } of ranges) {
+      cursor.seek(key, 0, key.length, rangeEnd, 0, rangeEnd.length, Infinity);
+      for (let state = cursor.next(1); state !== cursorEnd; state = cursor.next(1)) {
+        if (state === cursorItem) bytes += storedBytesOf(cursor.keyEnd - cursor.keyStart + tombstoneFramingBytes);
+        if (++steps % visitMax !== 0) continue;
+        cursor.pause();
+        await pause();
+      }
+    }
+    return bytes;
   }
 
   /** See `KeyTree.keyAtLiveByte`. */

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { encodePutRequest } from "../../../src/proto/index.js";
+import { encodePutRequest, encodeTxnRequest } from "../../../src/proto/index.js";
 import { volumeSpaceSync } from "../../../src/storage/backend/index.js";
 import {
   base64,
@@ -19,6 +19,7 @@ import {
   test,
   until,
   type ClusterMember,
+  type JsonObject,
 } from "../../support/index.js";
 import { offlineMessage } from "./offline.js";
 
@@ -67,9 +68,11 @@ async function upload({ clientPort }: ClusterMember, count: number, writers = 1)
   return errors;
 }
 
+const compactAt = (member: ClusterMember, { header }: JsonObject): Promise<unknown> =>
+  member.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+
 async function compact(member: ClusterMember): Promise<void> {
-  const { header } = await member.call("KV/DeleteRange", { key: base64("large/"), range_end: base64("large0") });
-  await member.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+  await compactAt(member, await member.call("KV/DeleteRange", { key: base64("large/"), range_end: base64("large0") }));
 }
 
 const alarmsOf = async (member: ClusterMember): Promise<unknown[]> =>
@@ -113,11 +116,11 @@ test(
   }),
 );
 
-/** Starts members that have a volume of 100 MiB each. Returns null if the machine cannot mount them. */
-async function startOnEqualVolumes(t: TestContext, count: number): Promise<Cluster | null> {
+/** Starts members that have a volume each. Returns null if the machine cannot mount them. */
+async function startOnEqualVolumes(t: TestContext, count: number, megabytes = 100): Promise<Cluster | null> {
   const prepare = async (member: ClusterMember): Promise<void> => {
     mkdirSync(member.dataDir);
-    const disk = SmallDisk.mount(member.dataDir, 100);
+    const disk = SmallDisk.mount(member.dataDir, megabytes);
     if (typeof disk !== "string") member.disk = disk;
   };
   const cluster = await Cluster.start(
@@ -136,7 +139,7 @@ async function startOnEqualVolumes(t: TestContext, count: number): Promise<Clust
 }
 
 /** Overwrites one key `count` times with 200 kB. Returns the first error, or null. */
-async function overwrite({ clientPort, member }: ClusterMember, count: number): Promise<string | null> {
+async function overwrite({ clientPort }: ClusterMember, count: number): Promise<string | null> {
   const client = new GrpcClient(clientPort);
   const request = encodePutRequest({ key: Buffer.from("large/0"), value: Buffer.alloc(200_000, "v") });
   try {
@@ -145,11 +148,6 @@ async function overwrite({ clientPort, member }: ClusterMember, count: number): 
       if (status !== 0) return message;
     }
     return null;
-  } catch (error) {
-    // The member that fills up first goes offline until it has caught up. No other loss of the connection is expected.
-    await until(() => member!.hasExited || member!.log.some((line) => line.includes(offlineMessage)), "it is offline");
-    assert.ok(!member!.hasExited, "the member has exited");
-    return (error as Error).message;
   } finally {
     client.close();
   }
@@ -171,36 +169,97 @@ for (const [count, tierTest] of [
         (await overwrite(first, Infinity)) === noSpaceText &&
         Number((await first.callWithRetry("Maintenance/Status"))["dbSize"]) > 75e6;
       await until(isFull, "the volumes are full");
+      for (const { member } of members) assert.ok(!member!.log.join().includes(offlineMessage), member!.log.join("\n"));
       await Promise.all(members.map(({ member }) => member!.kill()));
       await Promise.all(members.map((member) => member.relaunch().ready()));
       await until(isFull, "the volumes are still full");
       for (const { disk } of members) disk!.setFreeSpace(0);
-      const { header } = await first.callWithRetry("KV/DeleteRange", { key: base64("large/0") });
-      await first.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+      await compactAt(first, await first.callWithRetry("KV/DeleteRange", { key: base64("large/0") }));
       for (let i = 0; i < 15; i++)
         await until(async () => (await overwrite(members[i % count]!, 10)) === null, "writes are accepted again");
     },
   );
 
-extendedTest(
-  "stopping the leader discards an entry that no follower has space for, so that deletes commit",
-  async (t) => {
-    const cluster = await startOnEqualVolumes(t, 3);
-    if (cluster === null) return t.skip("cannot mount a disk on this machine");
-    const leader = await cluster.leader();
-    const followers = cluster.members.filter((member) => member !== leader);
-    for (const { disk } of followers) {
-      disk!.resize(1000);
-      disk!.fill();
+const numberedKey = (i: number): string => String(i).padStart(7, "0").padEnd(300, "k");
+
+/** Puts `numberedKey(numberOf(0))`, `numberedKey(numberOf(1))` and so on until NOSPACE lasts. Returns their number. */
+async function fillWithKeys(member: ClusterMember, numberOf = (i: number) => i): Promise<number> {
+  const client = new GrpcClient(member.clientPort);
+  const put = (i: number) => ({
+    request: { case: "requestPut" as const, value: { key: Buffer.from(numberedKey(numberOf(i))) } },
+  });
+  let count = 0;
+  await until(async () => {
+    for (; ; count += 100) {
+      const success = Array.from({ length: 100 }, (_, i) => put(count + i));
+      const { status, message } = await client.unary("/etcdserverpb.KV/Txn", encodeTxnRequest({ success }));
+      if (status !== 0) return message === noSpaceText && statfsSync(member.dataDir).bavail * 4096 < 3e6;
     }
-    await until(async () => (await alarmsOf(leader)).length === 2, "both followers raise the alarm");
+  }, "the volume is full").finally(() => client.close());
+  return count;
+}
+
+for (const [count, tierTest] of [
+  [1, test],
+  [3, extendedTest],
+] as const)
+  tierTest(
+    `a delete that would overfill the volumes of ${count} is rejected, and smaller ones free them`,
+    async (t) => {
+      const cluster = await startOnEqualVolumes(t, count, 50);
+      if (cluster === null) return t.skip("cannot mount a disk on this machine");
+      const member = cluster.members[0]!;
+      const keys = await fillWithKeys(member);
+      const first = (end: number) => ({ key: base64("0"), range_end: base64(numberedKey(end)) });
+      const nested = (end: number) => ({
+        success: [{ request_txn: { success: [{ request_delete_range: first(end) }] } }],
+      });
+      await assert.rejects(member.call("KV/DeleteRange", first(keys)), /no room for this delete/);
+      await assert.rejects(member.call("KV/Txn", nested(keys)), /no room for this delete/);
+      for (let end = 500; end < keys / 4; end *= 2)
+        await compactAt(member, await member.callWithRetry("KV/Txn", nested(end)));
+      for (const each of cluster.members) await each.callWithRetry("KV/Put", { key });
+    },
+  );
+
+test("a compaction that removes one record from each page fits on a full volume", async (t) => {
+  const cluster = await startOnEqualVolumes(t, 1, 50);
+  if (cluster === null) return t.skip("cannot mount a disk on this machine");
+  const member = cluster.members[0]!;
+  await fillWithKeys(member, (i) => (i % 10 === 0 ? i % 100 : i));
+  await compactAt(member, await member.status());
+});
+
+extendedTest("a leader with space gives up a write that no follower can store, and then rejects puts", async (t) => {
+  const cluster = await startOnEqualVolumes(t, 3);
+  if (cluster === null) return t.skip("cannot mount a disk on this machine");
+  const leader = await cluster.leader();
+  const followers = cluster.members.filter((member) => member !== leader);
+  const put = (): Promise<unknown> => leader.put("key", "v".repeat(1.5e6));
+  for (const follower of followers) {
     await cluster.moveLeader(leader);
-    await assert.rejects(leader.put("key", "v".repeat(1.5e6)), /timed out/);
-    await leader.member!.stop();
-    await followers[0]!.callWithRetry("KV/DeleteRange", { key });
-    await leader.relaunch().ready();
-  },
-);
+    await follower.member!.stop();
+    follower.disk!.resize(1000);
+    follower.disk!.fill();
+    if (follower === followers[0]) await follower.relaunch().ready();
+  }
+  const write = assert.rejects(put());
+  await leader.member!.waitForLog("cannot commit writes until a full member has disk space");
+  followers[1]!.relaunch();
+  await leader.member!.waitForLog("giving up leadership");
+  await write;
+  assert.equal((await followers[0]!.callWithRetry("KV/DeleteRange", { key }))["deleted"], undefined);
+  await until(
+    () =>
+      put().then(
+        () => false,
+        ({ message }: Error) => message.includes(noSpaceText),
+      ),
+    "puts are rejected",
+  );
+  for (const { disk } of followers) disk!.resize(1000);
+  await leader.callWithRetry("KV/Put", { key });
+});
 
 test("root can use the blocks that ext4 reserves for it", async (t) => {
   const dir = await temporaryDir();

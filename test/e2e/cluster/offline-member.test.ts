@@ -1,7 +1,9 @@
 /** Tests that a member which has fallen behind for lack of disk space looks like one that is down, and returns by itself. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { rmSync } from "node:fs";
 import { connect, createServer } from "node:net";
+import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { EtcdClient, Watch } from "../../../src/client/index.js";
 import {
@@ -38,14 +40,14 @@ interface Site {
 
 async function start(
   t: TestContext,
-  commands: readonly (readonly string[])[],
+  [first = [], ...others]: readonly (readonly string[])[],
   options: { network?: FaultyNetwork } = {},
 ): Promise<Site | null> {
   const [metricsPort = 0] = await freePorts(1);
+  const commands = [[...first, `--listen-metrics-urls=http://127.0.0.1:${metricsPort}`], ...others];
   const cluster = await Cluster.start(commands, options.network ? [] : stableLeaderFlags, {
     ...options,
     hasSmallDisk: true,
-    founderFlags: (_, index) => (index === 0 ? [`--listen-metrics-urls=http://127.0.0.1:${metricsPort}`] : []),
   });
   t.after(() => cluster.stop());
   const [full, leader] = cluster.members as [ClusterMember, ClusterMember];
@@ -67,6 +69,13 @@ async function takeOffline({ full, disk, leader }: Site): Promise<void> {
   disk.fill();
   await writeUntilOffline(full, leader);
   await until(() => isRefused(full), "the client port is closed");
+}
+
+async function assertSaysWhy({ metricsPort }: Site): Promise<void> {
+  await metricBecomes(metricsPort, 'etcd_server_withdrawn\\{reason="disk-full"\\}', 1);
+  const probe = (path: string): Promise<Response> => fetch(`http://127.0.0.1:${metricsPort}${path}`);
+  assert.equal((await probe("/livez")).status, 200);
+  assert.match(await (await probe("/readyz?exclude=linearizable_read")).text(), /disk-full/);
 }
 
 /** Returns the value in the first serializable read that the member serves. */
@@ -94,10 +103,7 @@ test("a member that has fallen behind disconnects its clients, says why, and ret
   await leader.put("key", "new");
   await lock;
   await metricBecomes(metricsPort, "etcd_debugging_mvcc_watcher_total", 0);
-  await metricBecomes(metricsPort, 'etcd_server_withdrawn\\{reason="disk-full"\\}', 1);
-  const probe = (path: string): Promise<Response> => fetch(`http://127.0.0.1:${metricsPort}${path}`);
-  assert.equal((await probe("/livez")).status, 200);
-  assert.match(await (await probe("/readyz?exclude=linearizable_read")).text(), /disk-full/);
+  await assertSaysWhy(site);
 
   const otherProgram = createServer((socket) => socket.destroy())
     .listen(full.clientPort, "127.0.0.1")
@@ -123,9 +129,35 @@ etcdTest("next to etcd members, a member stays offline across a restart, until i
   for (let i = 0; i < 50; i++) await leader.put("filler", "v".repeat(1e6));
   await full.relaunch().waitForLog(offlineMessage);
   await until(() => isRefused(full), "the client port is closed again");
+  await assertSaysWhy(site);
   disk.resize(1000);
   assert.equal(await firstValue(full), "new");
 });
+
+extendedTest(
+  "an offline member that gets no more space survives restarts, and rejoins on its emptied volume",
+  async (t) => {
+    const site = await start(t, [ours, ours, ours]);
+    if (site === null) return;
+    const { cluster, full, leader } = site;
+    await takeOffline(site);
+    for (let i = 0; i < 50; i++) await leader.put("key", "v".repeat(1e6));
+    await leader.call("KV/Compact", { revision: await leader.put("key", "new"), physical: true });
+    const { raftTerm } = await leader.status();
+    for (let i = 0; i < 2; i++) {
+      await full.member!.stop();
+      await full.relaunch().waitForLog(offlineMessage);
+      await assertSaysWhy(site);
+    }
+    assert.equal((await leader.status())["raftTerm"], raftTerm);
+    await full.member!.stop();
+    rmSync(join(full.dataDir, "member"), { recursive: true });
+    const peers = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+    full.launch(ours, peers, "existing", ["--rejoin-after-loss"]);
+    await full.callWithRetry("KV/Put", { key: base64("other") });
+    assert.equal(await full.get("key"), "new");
+  },
+);
 
 extendedTest("a full member that cannot reach a peer raises no alarm", async (t) => {
   const network = new FaultyNetwork();

@@ -12,7 +12,7 @@ export async function writeUntilOffline(full: ClusterMember, other: ClusterMembe
   // A write can fail on a disk whose reserve the test has just taken, until the member has noticed that.
   await until(() => log.findLast(isStateChange)?.includes('"reason":"disk-full"') === true, `${full.name} is full`);
   // The entries are too large for the member. Their puts are never executed, so the keys stay as they are.
-  const failure = [{ request_put: { key: base64("filler"), value: "A".repeat(1 << 20) } }];
+  const failure = [{ request_put: { key: base64("filler"), value: "A".repeat(2e6) } }];
   for (let i = 0; i < 3; i++) await other.callWithRetry("KV/Txn", { failure });
   await until(() => log.findLast(isStateChange)!.includes(offlineMessage), `${full.name} goes offline`);
 }

@@ -22,9 +22,15 @@ import { chart, kubernetesPrograms } from "./programs.js";
 const bin = await kubernetesPrograms("helm");
 const skip = bin === null && "installing Helm needs micromamba or conda";
 
+interface Probe {
+  readonly httpGet: unknown;
+}
+
 interface Container {
   readonly command: string[];
   readonly args: string[];
+  readonly startupProbe: Probe;
+  readonly livenessProbe: Probe;
 }
 
 interface Manifest {
@@ -65,6 +71,12 @@ const variants = [
     "extraEnv[0].name=A,extraEnv[0].value=b,extraVolumes[0].name=a,extraVolumes[0].emptyDir.medium=Memory," +
     "extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a",
 ];
+
+test("the probes do not restart a member that has closed its client port", { skip }, async () => {
+  const [{ startupProbe, livenessProbe }] = (await render("members=3"))("StatefulSet")!.spec.template.spec.containers;
+  for (const { httpGet } of [startupProbe, livenessProbe])
+    assert.deepEqual(httpGet, { path: "/livez", port: "metrics" });
+});
 
 test("the server accepts the flags that the chart renders", { skip }, async () => {
   for (const values of variants) {
