@@ -148,6 +148,8 @@ const sendBody = (stream: http2.ClientHttp2Stream, body: Uint8Array, from: numbe
 export class GrpcClient {
   readonly #url: string;
   #session: http2.ClientHttp2Session | null = null;
+  /** Number of connections that this client has opened. */
+  connectionCount = 0;
 
   /** `host` is a name or an IP address. IPv6 addresses must be in brackets. */
   constructor(port: number, host = "127.0.0.1") {
@@ -226,6 +228,7 @@ export class GrpcClient {
     // Each call in flight adds a listener.
     session.setMaxListeners(0);
     this.#session = session;
+    this.connectionCount++;
     return session;
   }
 }

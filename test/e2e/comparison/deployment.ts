@@ -6,6 +6,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import {
   base64,
   callAt,
+  callOn,
+  GrpcClient,
   ourCommand,
   until,
   type ClusterMember,
@@ -17,11 +19,11 @@ import { callTimeoutMs, leaseTtlMs, outcomeOf, silentKeys, type Write } from "./
 import { Probe } from "./probe.js";
 import { startProxy, type Command } from "./programs.js";
 import { clientName, type Schedule } from "./schedule.js";
+import { guest, password, revisionOf, StoreProbe, type Endpoint, type Revocation } from "./store-probe.js";
 import type { Result } from "./verdict.js";
 
 /** The keys hold ConfigMaps, so that kube-apiserver can read and watch them like the other clients. */
 const keyOf = (name: "busy" | "quiet"): string => `/registry/configmaps/default/${name}`;
-const password = "secret";
 
 /** The flags of the Helm chart, which include those of the Debian package. */
 const packagedFlags = [
@@ -32,8 +34,6 @@ const packagedFlags = [
   "--max-learners=4",
   "--auto-maintenance",
 ];
-
-const revisionOf = ({ header }: JsonObject): number => Number((header as JsonObject)["revision"]);
 
 export class Deployment {
   readonly server: "ours" | "etcd";
@@ -48,6 +48,8 @@ export class Deployment {
   #headers: Record<string, string> = {};
   #writes: Write[] = [];
   #locks: readonly string[] = [];
+  #stores: readonly StoreProbe[] = [];
+  #revocation: Revocation | undefined;
   #startMs = 0;
 
   /** `etcd` is the path of etcd's program, which is also the gRPC proxy of both clusters. */
@@ -84,16 +86,21 @@ export class Deployment {
   }
 
   async startMembers(): Promise<void> {
-    const { leader, hasPasswords, isPackaged } = this.#schedule;
+    const { faults, leader, hasPasswords, isPackaged } = this.#schedule;
     const isOurs = this.server === "ours";
     const flags = [...(hasPasswords ? ["--bcrypt-cost=4"] : []), ...(isOurs && isPackaged ? packagedFlags : [])];
     this.#machines = await SickCluster.start(isOurs ? ourCommand() : [this.#etcd], flags);
     this.after(() => this.machines.stop());
     for (const member of this.members) this.#supervise(member);
     await this.machines.cluster.moveLeader(this.members[leader]!);
+    // Each probe loads this process, which also carries the peer traffic.
+    const faulty = this.members.slice(0, 1 + Math.max(...faults.map(({ member }) => member)));
+    this.#stores = faulty.map((member) => new StoreProbe(this.#connect(member), hasPasswords));
     if (!hasPasswords) return;
-    await this.call("Auth/UserAdd", { name: "root", password });
-    await this.call("Auth/UserGrantRole", { user: "root", role: "root" });
+    for (const name of ["root", guest]) {
+      await this.call("Auth/UserAdd", { name, password });
+      await this.call("Auth/UserGrantRole", { user: name, role: "root" });
+    }
     await this.call("Auth/AuthEnable", {});
     this.#headers = { token: String((await this.call("Auth/Authenticate", { name: "root", password }))["token"]) };
   }
@@ -131,6 +138,7 @@ export class Deployment {
     await this.#untilEachClient("completes calls", ({ history: { calls } }) =>
       calls.some(({ response, error }) => (response ?? error) !== undefined),
     );
+    await until(() => this.#stores.every(({ isReady }) => isReady), `each member of ${this.server} serves its probe`);
     await this.call("KV/Compact", { revision: String(this.#writes.at(-1)!.revision) });
     const { leader, header } = await this.call("Maintenance/Status", {}, this.members[this.#schedule.leader]);
     this.#locks = await this.#lockKeys();
@@ -174,6 +182,27 @@ export class Deployment {
     for (const probe of this.#probes) probe.call();
   }
 
+  probeStores(): void {
+    for (const store of this.#stores) void store.round();
+  }
+
+  /** Revokes the guest's role, as soon as the cluster accepts writes. */
+  async revokeGuest(): Promise<void> {
+    // An attempt that has timed out may still take effect.
+    const isRevoked = (): Promise<boolean> =>
+      this.call("Auth/UserRevokeRole", { name: guest, role: "root" }).then(
+        () => true,
+        ({ message }: Error) => message.includes("role is not granted"),
+      );
+    await until(isRevoked, `${this.server} revokes a role`);
+    const atMs = performance.now();
+    await until(async () => {
+      const response = await this.call("KV/Put", { key: base64("revoked") }).catch(() => null);
+      if (response !== null) this.#revocation = { atMs, revision: revisionOf(response) };
+      return response !== null;
+    }, `${this.server} accepts writes`);
+  }
+
   /** Starts a member again if its process has exited. */
   revive(member: ClusterMember): void {
     if (!member.member!.hasExited) return;
@@ -214,7 +243,12 @@ export class Deployment {
         settings.LOCK !== "" && this.#locks.some((key) => key.includes(settings.LOCK) && !kept.includes(key));
       return outcomeOf(history, period, keyOf("busy"), hasLostLock);
     });
-    return { outcomes, failedMembers: new Set([...(await this.unreadyMembers()), ...this.#failedMembers]).size };
+    const stores = this.#stores.map((store) => store.outcome(period, this.#revocation));
+    return {
+      outcomes,
+      stores,
+      failedMembers: new Set([...(await this.unreadyMembers()), ...this.#failedMembers]).size,
+    };
   }
 
   async #untilEachClient(what: string, isDone: (probe: Probe) => boolean, step?: () => Promise<void>): Promise<void> {
@@ -247,6 +281,14 @@ export class Deployment {
     });
     this.after(() => probe.stop());
     return probe;
+  }
+
+  #connect({ clientPort }: ClusterMember): Endpoint {
+    const client = new GrpcClient(clientPort);
+    this.after(() => Promise.resolve(client.close()));
+    const call: Endpoint["call"] = (path, request, token) =>
+      callOn(client, path, request, { "grpc-timeout": `${callTimeoutMs}m`, ...(token !== undefined && { token }) });
+    return Object.assign(client, { call });
   }
 
   async #lockKeys(): Promise<string[]> {

@@ -4,9 +4,14 @@
 export const callTimeoutMs = 5000;
 export const leaseTtlMs = 10_000;
 
-export interface CallRecord {
-  readonly method: "put" | "get";
+export interface Attempt {
+  readonly method: string;
   readonly sentMs: number;
+  response?: { readonly atMs: number };
+}
+
+export interface CallRecord extends Attempt {
+  readonly method: "put" | "get";
   response?: { readonly atMs: number; readonly revision: number };
   error?: string;
 }
@@ -63,11 +68,11 @@ export interface Outcome extends Readonly<Record<Measure, number>> {
   readonly errors: readonly string[];
 }
 
-function outageMs(calls: readonly CallRecord[], endMs: number): number {
-  const nextSuccessMs = { put: endMs, get: endMs };
+export function outageMs(calls: readonly Attempt[], endMs: number): number {
+  const nextSuccessMs: Record<string, number> = {};
   let longestMs = 0;
   for (const { method, sentMs, response } of calls.toReversed()) {
-    nextSuccessMs[method] = Math.min(nextSuccessMs[method], response?.atMs ?? endMs);
+    nextSuccessMs[method] = Math.min(nextSuccessMs[method] ?? endMs, response?.atMs ?? endMs);
     longestMs = Math.max(longestMs, nextSuccessMs[method] - sentMs);
   }
   return Math.round(longestMs);
@@ -85,7 +90,8 @@ export function outcomeOf(history: History, period: Period, busyKey: string, has
   const { events, endedWatches, lostLeases } = history;
   const { startMs, endMs, writes } = period;
   const calls = history.calls.filter(({ sentMs }) => sentMs >= startMs);
-  const failed = calls.filter(({ response }) => response === undefined);
+  // Both servers reject the calls that happen to be in flight when the guest's role is revoked.
+  const failed = calls.filter(({ response, error }) => !response && !error?.includes("revision of auth store is old"));
   const isStale = ({ method, sentMs, response }: CallRecord): boolean =>
     method === "get" &&
     response !== undefined &&

@@ -8,10 +8,13 @@ import { runFault } from "./faults.js";
 import { leaseTtlMs } from "./outcome.js";
 import type { Programs } from "./programs.js";
 import type { Schedule } from "./schedule.js";
-import { callIntervalMs, isDrainOnly, type Result, type Run } from "./verdict.js";
+import { callIntervalMs, hasWrongResult, isDrainOnly, type Result, type Run } from "./verdict.js";
 
 const warmUpMs = 2000;
 const writeIntervalMs = 500;
+const storeProbeIntervalMs = 1000;
+/** Time before the end of a long fault at which a role is revoked. By then, the fault has had its full effect. */
+const revocationLeadMs = 8000;
 /** Time within which both servers revoke a lease that has run out, including a new leader's extension. */
 const expiryMarginMs = 2000;
 /** Time after which a member that does not serve has failed. */
@@ -36,6 +39,7 @@ function startLoad(schedule: Schedule, deployment: Deployment): () => void {
   const timers = [
     setInterval(() => deployment.callClients(), callIntervalMs(schedule)),
     setInterval(() => void deployment.write("busy"), writeIntervalMs),
+    setInterval(() => deployment.probeStores(), storeProbeIntervalMs),
   ];
   return () => timers.forEach(clearInterval);
 }
@@ -45,9 +49,15 @@ function startLoad(schedule: Schedule, deployment: Deployment): () => void {
  * the other one: after SIGTERM, etcd keeps serving for 7 s if a JSON watch is open. With a common end, a client that
  * never recovers on either server would seem to do worse on the one that stops first.
  */
-async function measure({ faults, leader }: Schedule, deployment: Deployment, stopLoad: () => void): Promise<Result> {
+async function measure(schedule: Schedule, deployment: Deployment, stopLoad: () => void): Promise<Result> {
+  const { faults, leader, hasPasswords } = schedule;
+  const { durationMs } = faults[0]!;
+  const revoke = async (): Promise<void> => {
+    await delay(Math.max(durationMs / 2, durationMs - revocationLeadMs));
+    if (hasPasswords) await deployment.revokeGuest();
+  };
   deployment.markStart();
-  await Promise.all(faults.map((fault) => runFault(deployment, fault, leader)));
+  await Promise.all([revoke(), ...faults.map((fault) => runFault(deployment, fault, leader))]);
   await within(recoveryMsMax, async () => (await deployment.unreadyMembers()).length === 0);
   // A lease whose renewals have stopped expires in this time, even if a queued renewal was served during the recovery.
   await delay(leaseTtlMs + expiryMarginMs);
@@ -87,7 +97,7 @@ export async function runSchedule(
     const run = await runLoad(schedule, both);
     if (typeof run === "string") return run;
     const isOverloaded = isDrainOnly(schedule) && run.etcd.outcomes.some(({ failedCalls }) => failedCalls > 0);
-    return isOverloaded ? "calls failed on etcd, which had no fault" : run;
+    return isOverloaded && !hasWrongResult(run.ours) ? "calls failed on etcd, which had no fault" : run;
   } finally {
     await onEach(both, (each) => each.stop());
     if (logDirectory !== undefined) {

@@ -57,7 +57,7 @@ const faultChoices: readonly ((prng: Prng) => Lasting)[] = [
   (prng) => lasting(prng, [5, 12, 20], { kind: "full partition" }),
   (prng) => lasting(prng, [8], { kind: "drain" }),
   (prng) => lasting(prng, [15], { kind: "low disk", freeMebibytes: prng.pick([20, 150]) }),
-  (prng) => lasting(prng, [5, 15], { kind: "full disk", freeMebibytes: 0 }),
+  (prng) => lasting(prng, [25], { kind: "full disk", freeMebibytes: 0 }),
   (prng) => stall(prng, 30),
   (prng) => lasting(prng, [2, 8], { kind: "partial partition" }),
 ];

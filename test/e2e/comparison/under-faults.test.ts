@@ -11,8 +11,8 @@ import { runSchedule } from "./run.js";
 import { clientName, cycleLength, scheduleOf, scheduleText, type Schedule } from "./schedule.js";
 import { differencesOf, exceptionNames, verdictOf, type Difference, type Run, type Verdict } from "./verdict.js";
 
-/** A partial partition, a drain and two stalls, all without jetcd and kube-apiserver. */
-const shortSeeds = "2,3,26";
+/** A partial partition with passwords, and two stalls. Both are without jetcd and kube-apiserver. */
+const shortSeeds = "2,26";
 const disturbedStartsMax = 5;
 
 const { SEEDS, LONG, REPORT } = process.env;

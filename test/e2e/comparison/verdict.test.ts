@@ -67,6 +67,7 @@ function compare(ours: Partial<Outcome>, etcd: Partial<Outcome>, given: Comparis
   const schedule: Schedule = { ...scheduleOf(1), leader: 0, faults, clients };
   const result = (outcome: Partial<Outcome>) => ({
     outcomes: [outcome, pinned].map((each) => ({ ...measure({}), ...each })),
+    stores: [],
     failedMembers: 0,
   });
   return differencesOf(schedule, { ours: result(ours), etcd: result(etcd) });
@@ -103,7 +104,7 @@ test("a difference fails a schedule only if the same one occurs in three runs", 
 test("a stale read, a skipped event, a failed member or a call that a drain fails needs no second run", () => {
   assert.equal(kindOf(compare({ staleReads: 1 }, { staleReads: 1 })), "failed");
   assert.equal(kindOf(compare({ failedCalls: 1 }, {}), compare({ skippedEvents: 1 }, {})), "failed");
-  const [ours, etcd] = [1, 0].map((failedMembers) => ({ outcomes: [], failedMembers }));
+  const [ours, etcd] = [1, 0].map((failedMembers) => ({ outcomes: [], stores: [], failedMembers }));
   assert.equal(kindOf(differencesOf({ ...scheduleOf(1), clients: [] }, { ours: ours!, etcd: etcd! })), "failed");
   const faults = [{ ...pause, kind: "drain" } as const];
   assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults })), "failed");

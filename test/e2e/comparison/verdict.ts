@@ -1,6 +1,7 @@
 /** Decides whether etcd-ts did worse than etcd in a schedule. All allowances and exceptions are in this file. */
-import { leaseTtlMs, measures, type Measure, type Outcome } from "./outcome.js";
+import { callTimeoutMs, leaseTtlMs, measures, type Measure, type Outcome } from "./outcome.js";
 import { clientName, type ClientPlan, type Schedule } from "./schedule.js";
+import { storeOperations, type StoreOutcome } from "./store-probe.js";
 
 /**
  * The timing allowance. Two runs of the same server differ by up to one election, which takes 1 to 2 s at random, and
@@ -20,6 +21,8 @@ export const runsMax = 3;
 export interface Result {
   /** In the order of the schedule's clients. */
   readonly outcomes: readonly Outcome[];
+  /** The members that have a fault, from m0. */
+  readonly stores: readonly StoreOutcome[];
   /** Number of members that exited by themselves, or that did not serve again after the faults. */
   readonly failedMembers: number;
 }
@@ -75,6 +78,11 @@ export const exceptionNames = Object.keys(exceptions);
 const safetyMeasures: readonly Measure[] = ["staleReads", "skippedEvents"];
 const streamMeasures: readonly Measure[] = ["lostLeases", "lostLocks", "endedWatches", "watchDelayMs"];
 
+/** Returns whether a cluster did something that a busy machine cannot excuse. */
+export const hasWrongResult = ({ outcomes, stores }: Result): boolean =>
+  stores.some(({ wrongResults }) => wrongResults.length > 0) ||
+  outcomes.some((outcome) => safetyMeasures.some((measure) => outcome[measure] > 0));
+
 /**
  * Returns etcd's figure for a client. Most clients with several endpoints pick a member for each stream at random, and
  * may be lucky on etcd only. Their streams are compared with the worst that a clientv3 on one member has experienced.
@@ -93,6 +101,30 @@ function limitOf({ schedule, measure }: Case, etcd: number): number {
   return etcd === 0 ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
 }
 
+/**
+ * Compares one member's store. Its durations may exceed etcd's by the call timeout, because any follower lags, and an
+ * operation has several calls. Keys or permissions that are outdated by more than that count as wrong results.
+ */
+function storeDifferences(member: number, ours: StoreOutcome, etcd: StoreOutcome): Difference[] {
+  const figure = (name: string, isDecisive: boolean, of: (outcome: StoreOutcome) => number): Difference => ({
+    subject: `m${member}: ${name}`,
+    ours: of(ours),
+    etcd: of(etcd),
+    isDecisive,
+    exception: undefined,
+  });
+  const durations = [
+    figure("staleMs", true, ({ staleMs }) => staleMs),
+    figure("revokedMs", true, ({ revokedMs }) => revokedMs),
+    ...storeOperations.map((name, i) => figure(`${name} outageMs`, false, ({ outagesMs }) => outagesMs[i]!)),
+  ];
+  const wrong = figure(`wrongResults (${ours.wrongResults[0]})`, true, ({ wrongResults }) => wrongResults.length);
+  return [
+    ...(wrong.ours > 0 ? [wrong] : []),
+    ...durations.filter((each) => each.ours > allowance.factor * each.etcd + callTimeoutMs),
+  ];
+}
+
 /** Returns the figures of a run in which etcd-ts exceeds the allowance. */
 export function differencesOf(schedule: Schedule, run: Run): Difference[] {
   const differences = schedule.clients.flatMap((client, i) =>
@@ -106,6 +138,7 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
       return [{ subject: `${clientName(client)}: ${measure}`, ours, etcd, isDecisive, exception }];
     }),
   );
+  differences.push(...run.ours.stores.flatMap((store, i) => storeDifferences(i, store, run.etcd.stores[i]!)));
   const [ours, etcd] = [run.ours.failedMembers, run.etcd.failedMembers];
   if (ours > etcd) differences.push({ subject: "failedMembers", ours, etcd, isDecisive: true, exception: undefined });
   return differences;
