@@ -77,6 +77,7 @@ export const extendedFiles: readonly string[] = [
     "secure-cluster",
   ]),
   "test/e2e/library/package",
+  "test/e2e/patroni/switchover",
   "test/e2e/data-dir/exfat",
   "test/e2e/cluster/bundled-node",
   // Chromium, and Kubernetes' Go libraries.

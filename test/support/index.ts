@@ -28,7 +28,7 @@ export { etcdTest, ourBinaries, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { canMockLimits, MemoryCgroup, withMockLimits } from "./cgroup.js";
 export { Cluster, ClusterMember, clusterStarter, stableLeaderFlags } from "./cluster.js";
-export { condaPackage } from "./conda-cache.js";
+export { condaPackage, condaPackageInPlace } from "./conda-cache.js";
 export { runWithOwnDns, serveDns } from "./dns-server.js";
 export { FaultyNetwork } from "./faulty-network.js";
 export { frame, GrpcClient, unframe, type GrpcReply, type RawCall } from "./grpc.js";
