@@ -180,7 +180,8 @@ for (const [count, tierTest] of [
     },
   );
 
-const numberedKey = (i: number): string => String(i).padStart(7, "0").padEnd(300, "k");
+/** Three of these keys fill a page of the database. */
+const numberedKey = (i: number): string => String(i).padStart(7, "0").padEnd(1200, "k");
 
 /** Puts `numberedKey(numberOf(0))`, `numberedKey(numberOf(1))` and so on until NOSPACE lasts. Returns their number. */
 async function fillWithKeys(member: ClusterMember, numberOf = (i: number) => i): Promise<number> {
@@ -190,8 +191,8 @@ async function fillWithKeys(member: ClusterMember, numberOf = (i: number) => i):
   });
   let count = 0;
   await until(async () => {
-    for (; ; count += 100) {
-      const success = Array.from({ length: 100 }, (_, i) => put(count + i));
+    for (; ; count += 50) {
+      const success = Array.from({ length: 50 }, (_, i) => put(count + i));
       const { status, message } = await client.unary("/etcdserverpb.KV/Txn", encodeTxnRequest({ success }));
       if (status !== 0) return message === noSpaceText && statfsSync(member.dataDir).bavail * 4096 < 3e6;
     }
@@ -206,6 +207,7 @@ for (const [count, tierTest] of [
   tierTest(
     `a delete that would overfill the volumes of ${count} is rejected, and smaller ones free them`,
     async (t) => {
+      if (count > 1 && process.env["LONG"] !== "1") return t.skip("LONG=1 runs it");
       const cluster = await startOnEqualVolumes(t, count, 50);
       if (cluster === null) return t.skip("cannot mount a disk on this machine");
       const member = cluster.members[0]!;
@@ -215,8 +217,10 @@ for (const [count, tierTest] of [
         success: [{ request_txn: { success: [{ request_delete_range: first(end) }] } }],
       });
       await assert.rejects(member.call("KV/DeleteRange", first(keys)), /no room for this delete/);
+      await member.member!.stop();
+      await member.relaunch().ready();
       await assert.rejects(member.call("KV/Txn", nested(keys)), /no room for this delete/);
-      for (let end = 500; end < keys / 4; end *= 2)
+      for (let end = 125; end < keys / 4; end *= 2)
         await compactAt(member, await member.callWithRetry("KV/Txn", nested(end)));
       for (const each of cluster.members) await each.callWithRetry("KV/Put", { key });
     },
@@ -226,7 +230,7 @@ test("a compaction that removes one record from each page fits on a full volume"
   const cluster = await startOnEqualVolumes(t, 1, 50);
   if (cluster === null) return t.skip("cannot mount a disk on this machine");
   const member = cluster.members[0]!;
-  await fillWithKeys(member, (i) => (i % 10 === 0 ? i % 100 : i));
+  await fillWithKeys(member, (i) => (i % 3 === 0 ? i % 300 : i));
   await compactAt(member, await member.status());
 });
 
