@@ -10,7 +10,6 @@ import { FakePeers } from "../cluster/fake-peers.test-support.js";
 import { none } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import { ApplyCalls } from "../requests/apply-calls.js";
-import type { ConfirmationDone } from "../requests/read-index.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import { PeerLeases } from "./peer-leases.js";
 
@@ -51,7 +50,7 @@ export class LeaseHarness {
    * Otherwise they succeed at once.
    */
   isPartitioned = false;
-  readonly confirmations: ConfirmationDone[] = [];
+  readonly confirmations: ((isConfirmed: boolean, startMs?: number) => void)[] = [];
   /** Renewals and TTL requests that were forwarded to the leader. */
   readonly network = new FakePeers();
   /** Called when the `LeaseKeeper` notifies its listeners that waiting lease requests should be retried. */
@@ -106,8 +105,9 @@ export class LeaseHarness {
         calls: this.#applyCalls,
         readLinearizable: (record, _start, length) => this.#recordCalls(this.linearizableCalls, -1, record, length),
         confirmLeadership: (done) => {
-          this.confirmations.push(done);
-          if (!this.isPartitioned) done(true);
+          const { now } = this;
+          this.confirmations.push((isConfirmed, startMs = now) => done(isConfirmed, startMs));
+          if (!this.isPartitioned) done(true, now);
         },
         enqueueInternal: (field, message) => {
           assert.equal(field, 9);

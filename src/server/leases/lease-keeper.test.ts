@@ -365,6 +365,18 @@ test("a confirmation that takes longer than it is valid serves the renewals that
   assert.equal(renews(secondMs), false, "the confirmation is too old even for a renewal that has waited");
 });
 
+test("a renewal succeeds with a slow quorum, although its confirmation has waited for the round of earlier reads", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 20);
+  harness.isPartitioned = true;
+  harness.advance(1000);
+  const arrivedMs = harness.now;
+  assert.equal(harness.keeper.keepAlive(5, 1, 0), false);
+  harness.advance(1800);
+  harness.confirmations.at(-1)!(true, arrivedMs + 900);
+  assert.equal(harness.keeper.keepAlive(5, 1, 0, arrivedMs), true);
+});
+
 test("an abandoned lease expires although some renewal is always waiting for a slow quorum", () => {
   const harness = new LeaseHarness();
   harness.event(1, 20);

@@ -465,7 +465,7 @@ export class LeaseKeeper {
     if (raft.isTransferring) return false;
     const validMs = confirmationValidTimeouts * config.electionTimeout;
     const now = nowMs();
-    if (now - this.#confirmedMs > confirmationRefreshRatio * validMs) this.#confirmLeadership(now);
+    if (now - this.#confirmedMs > confirmationRefreshRatio * validMs) this.#confirmLeadership();
     // A lease must last from the client's request, so the confirmation need only be valid when the renewal arrives.
     // Otherwise none would succeed if the round trip to a quorum exceeded `validMs`. The credit for waiting is limited,
     // because some clients count the TTL from the response. Waiting for a transfer earns none.
@@ -499,12 +499,13 @@ export class LeaseKeeper {
     });
   }
 
-  #confirmLeadership(requestedMs: number): void {
+  #confirmLeadership(): void {
     if (this.#isConfirming) return;
     this.#isConfirming = true;
     const { config, nowMs, raft, requests } = this.#options;
     const { readUpToMs } = this.unreadCalls;
-    requests.confirmLeadership((isConfirmed) => {
+    // The request to the peers may first wait for the ReadIndex of earlier reads. That wait does not age its result.
+    requests.confirmLeadership((isConfirmed, requestedMs) => {
       this.#isConfirming = false;
       if (isConfirmed && raft.isLeader) this.#confirmedMs = requestedMs;
       if (!this.#isRenewalWaiting) return;

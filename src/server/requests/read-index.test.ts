@@ -138,3 +138,16 @@ test("accepts a late response to the first request after a retry, but only for t
   queue.confirmed(2, 9, 601);
   assert.deepEqual(released, [{ index: 9, calls: [1] }]);
 });
+
+test("a confirmation is dated from the first request of its own ReadIndex", () => {
+  const { queue, add } = createHarness();
+  const starts: number[] = [];
+  add(1);
+  queue.flush(100);
+  queue.confirm((_, startMs) => starts.push(startMs));
+  queue.confirmed(1, 10, 900);
+  queue.resend(1400);
+  add(2);
+  queue.confirmed(2, 10, 1700);
+  assert.deepEqual(starts, [900]);
+});

@@ -19,8 +19,8 @@ const retryMs = 500;
 /** Maximum total size of waiting reads. */
 const waitingBytesMax = bufferBytes(64 << 20);
 
-/** Receives true if a quorum confirmed the ReadIndex, or false on timeout. */
-export type ConfirmationDone = (isConfirmed: boolean) => void;
+/** Receives true if a quorum confirmed the ReadIndex, or false on timeout, and the time at which it was started. */
+export type ConfirmationDone = (isConfirmed: boolean, startMs: number) => void;
 
 /** Reads that share a ReadIndex. */
 class Group extends RecordBuffer {
@@ -179,10 +179,11 @@ export class ReadIndexQueue {
   }
 
   #finish(nowMs: number, isConfirmed: boolean): void {
+    const { startMs } = this.#inFlightGroup;
     const confirmations = this.#inFlightGroup.confirmations.splice(0);
     this.#inFlightGroup.clear();
     this.#isInFlight = false;
     this.flush(nowMs);
-    for (const done of confirmations) done(isConfirmed);
+    for (const done of confirmations) done(isConfirmed, startMs);
   }
 }
