@@ -110,7 +110,8 @@ for (const [{ burstMs, ...sickness }, symptom] of cases) {
       );
     await assertEventually(serves, "the repaired member serves");
     await assertEventually(() => old.request("/replica"), withLogs("the old primary is a replica"));
-    assert.deepEqual([await old.write(), await next.write()], [false, true]);
+    assert.ok(await next.write(), withLogs("there is no primary after the repair")());
+    assert.ok(!(await old.write()), withLogs("there are two primaries after the repair")());
     assertPrimaries("old,next");
   });
 }
