@@ -27,9 +27,9 @@ import { clientDescriptorsMax } from "./descriptors.js";
 import { EdgeSocket } from "./edge-socket.js";
 import { GrpcMetrics } from "./grpc/metrics.js";
 import { Dispatcher } from "./grpc/dispatcher.js";
-import { blockingPaths, methodKind, servedMethods } from "./grpc/methods.js";
+import { methodKind, servedMethods } from "./grpc/methods.js";
 import {
-  endlessGatewayPaths,
+  gatewayPathsOf,
   type GatewayCounts,
   HttpThread,
   probePaths,
@@ -164,13 +164,13 @@ class ClientApi implements Api {
         methods: servedMethods.map((method) => ({
           path: method.path,
           kind: methodKind(method),
-          blocking: blockingPaths.has(method.path),
+          blocking: method.isEndless && !method.serverStreams,
         })),
         receiveBytesMax: this.#messageBytesMax,
         maxConcurrentStreams: config.maxConcurrentStreams,
         descriptorsMax: clientDescriptorsMax(),
         bufferShare: memoryBudget().bufferShare,
-        longPollHttpPaths: endlessGatewayPaths,
+        longPollHttpPaths: servedMethods.flatMap(({ path, isEndless }) => (isEndless ? gatewayPathsOf(path) : [])),
         probes: { socketPath: this.#sockets.probes.path, httpPaths: probePaths },
         reusePort: config.socketReusePort,
         slowAfterMs: this.#requestLog.thresholdMs,

@@ -129,7 +129,7 @@ const requireLeader: readonly Mutation[] = [
   {
     name: "calls that require a leader are accepted without one",
     rule: "hasleader: a call is rejected when no leader is known",
-    edits: [edit("api/grpc/admission", "(flags & CallFlag.RequireLeader) !== 0 && core.leader === 0n", "false")],
+    edits: [edit("api/grpc/admission", "(flags & CallFlag.RequireLeader) !== 0 && !status.hasLeader", "false")],
   },
   {
     name: "streams that require a leader stay open without one",

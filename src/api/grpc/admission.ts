@@ -1,108 +1,89 @@
 /**
- * Admission checks that run before a request is parsed. They are the checks of etcd's interceptors, in the same order.
+ * Decides whether the member serves, holds or rejects a call, from the RPC's row in methods.ts and the member's status.
+ * This precedes the parsing of the request. The checks that etcd also has are in its order, because that decides which
+ * error a client gets.
  */
+import { latin1Of } from "../../platform/base/index.js";
+import { type CallBatchReader, CallFlag } from "../../platform/native/index.js";
 import {
+  ErrDiverged,
   ErrInvalidClientApiVersion,
   ErrNoLeader,
   ErrNotCapable,
   ErrNotSupportedForLearner,
-  type EtcdError,
+  ErrWithdrawn,
+  type EtcdErrorClass,
 } from "../../proto/errors/index.js";
-import { latin1Of } from "../../platform/base/index.js";
-import { type CallBatchReader, CallFlag } from "../../platform/native/index.js";
+import { decodeMemberListRequest, decodeRangeRequest, RangeRequestDescriptor, validate } from "../../proto/index.js";
 import type { MemberCore } from "../../server/index.js";
-import {
-  decodeMemberListRequest,
-  decodeRangeRequest,
-  MemberListRequestDescriptor,
-  RangeRequestDescriptor,
-  validate,
-} from "../../proto/index.js";
-import { servedMethods } from "./methods.js";
+import { servedMethods, type Scope } from "./methods.js";
 
-/**
- * Returns the error with which to reject a new call or stream, or null to admit it. `flags` are the call's flags.
- * `isUnsupportedOnLearner` is true if this member is a learner and learners do not serve the call.
- */
-export function admissionError(
-  core: Pick<MemberCore, "clusterVersion" | "leader">,
-  flags: number,
-  isUnsupportedOnLearner: boolean,
-): EtcdError | null {
-  if (core.clusterVersion === null) return new ErrNotCapable();
-  if (isUnsupportedOnLearner) return new ErrNotSupportedForLearner();
-  if ((flags & CallFlag.BadClientApiVersion) !== 0) return new ErrInvalidClientApiVersion();
-  if ((flags & CallFlag.RequireLeader) !== 0 && core.leader === 0n) return new ErrNoLeader();
-  return null;
+/** The facts about a member that decide which calls it serves. */
+export interface MemberStatus {
+  readonly role: "voter" | "learner" | "servingLearner";
+  /** Whether its data may differ from the cluster's ("disputed"), or is known to ("quarantined"). */
+  readonly standing: "consistent" | "disputed" | "quarantined";
+  readonly isOffline: boolean;
+  readonly hasClusterVersion: boolean;
+  readonly hasLeader: boolean;
 }
 
-/**
- * Returns true if every learner serves the current call: Status, Snapshot, Load and serializable ranges, which need no
- * peers.
- */
-function isServedByLearners({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
-  const { path } = servedMethods[method]!;
-  if (path === "/etcdserverpb.Maintenance/Status" || path === "/etcdserverpb.Maintenance/Snapshot") return true;
-  if (path === "/loadpb.Load/List") return true;
-  if (path !== "/etcdserverpb.KV/Range") return false;
-  // Admit a malformed request, so that the client gets the parse error.
-  if (validate(RangeRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;
-  return decodeRangeRequest(bytes, messageStart, messageEnd).serializable;
-}
+/** "hold" lasts until the member has applied the login from which the call's token may come. */
+type Admission = "serve" | "hold" | EtcdErrorClass;
 
-/** Whether each method changes the cluster's members or its version. */
-const changesCluster = servedMethods.map(({ path }) =>
-  /\.Cluster\/(?!MemberList$)|\/(Downgrade|Replace|Abandon)$/.test(path),
-);
+type Call = Pick<CallBatchReader, "method" | "flags" | "bytes" | "messageStart" | "messageEnd">;
 
-/** Returns true if this member is a learner that must reject the current call. */
-export function isRejectedAsLearner({ cluster: { view } }: MemberCore, record: CallBatchReader): boolean {
+export function statusOf(core: MemberCore): MemberStatus {
+  const { view } = core.cluster;
+  const { local } = view;
   // A member that a replacement has demoted still has clients, and clientv3 gives up a watch that a learner rejects.
-  if (view.local?.isLearner !== true || view.local.replacedBy !== undefined) return false;
-  return view.isServingLearner ? changesCluster[record.method]! : !isServedByLearners(record);
+  const isLearner = local?.isLearner === true && local.replacedBy === undefined;
+  return {
+    role: !isLearner ? "voter" : view.isServingLearner ? "servingLearner" : "learner",
+    standing: !core.isDiverged ? "consistent" : core.isQuarantined ? "quarantined" : "disputed",
+    isOffline: core.withdrawal.isOffline,
+    hasClusterVersion: core.clusterVersion !== null,
+    hasLeader: core.leader !== 0n,
+  };
 }
 
-/** The calls that describe a member without returning its keys, and that need no peers. */
-const diagnosticPaths = /\/(Status|Hash|HashKV)$|^\/grpc\.health\./;
-/** The calls with which an operator can end a dispute, as long as the member takes part in Raft. */
-const membershipPaths = /\/(Authenticate|MemberList|MemberRemove|MoveLeader)$/;
-
-/** Returns true if a diverged member serves the current call. */
-export function isServedWhileDiverged(
-  { isQuarantined }: Pick<MemberCore, "isQuarantined">,
-  record: CallBatchReader,
-): boolean {
-  const { path } = servedMethods[record.method]!;
-  if (diagnosticPaths.test(path)) return true;
-  if (!isQuarantined) return membershipPaths.test(path);
-  return isSerializableMemberList(record);
+export function admissionOf(call: Call, status: MemberStatus, mayTokenBePending: boolean): Admission {
+  const { flags } = call;
+  // The reads of the member's own health checks must work in every role and state.
+  const isFromClient = (flags & CallFlag.Root) === 0;
+  // The clients have been disconnected. A canceled lock call must not delete the key that its retry needs elsewhere.
+  if (isFromClient && status.isOffline) return ErrWithdrawn;
+  if (isFromClient && !standingAllows(status, call)) return ErrDiverged;
+  if (!status.hasClusterVersion) return ErrNotCapable;
+  if (isFromClient && !roleAllows(status, call)) return ErrNotSupportedForLearner;
+  if ((flags & CallFlag.BadClientApiVersion) !== 0) return ErrInvalidClientApiVersion;
+  if ((flags & CallFlag.RequireLeader) !== 0 && !status.hasLeader) return ErrNoLeader;
+  return mayTokenBePending ? "hold" : "serve";
 }
 
-/** The calls that act on the member that receives them. */
-const maintenancePaths = /\/(Defragment|MoveLeader|Drain|Undrain)$/;
-
-/** Returns true if the current call concerns this member, or needs no peer, so that its client has no reason to move. */
-export function isServedWhileWithdrawn(record: CallBatchReader): boolean {
-  const { path } = servedMethods[record.method]!;
-  return (
-    diagnosticPaths.test(path) ||
-    maintenancePaths.test(path) ||
-    isServedByLearners(record) ||
-    isSerializableMemberList(record) ||
-    isHealthRead(record)
-  );
+function standingAllows({ standing }: MemberStatus, call: Call): boolean {
+  if (standing === "consistent") return true;
+  const { whileDisputed, whileQuarantined } = servedMethods[call.method]!;
+  return includes(standing === "disputed" ? whileDisputed : whileQuarantined, call);
 }
 
-/** Returns true for the read with which `etcdctl endpoint health` tests a member. */
-function isHealthRead({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
-  if (servedMethods[method]!.path !== "/etcdserverpb.KV/Range") return false;
-  // `isServedByLearners` has accepted every malformed request.
-  const { key, rangeEnd } = decodeRangeRequest(bytes, messageStart, messageEnd);
-  return rangeEnd.length === 0 && latin1Of(key) === "health";
+function roleAllows({ role }: MemberStatus, call: Call): boolean {
+  if (role === "voter") return true;
+  const { onLearner, onServingLearner } = servedMethods[call.method]!;
+  return includes(role === "learner" ? onLearner : onServingLearner, call);
 }
 
-function isSerializableMemberList({ method, bytes, messageStart, messageEnd }: CallBatchReader): boolean {
-  if (servedMethods[method]!.path !== "/etcdserverpb.Cluster/MemberList") return false;
-  if (validate(MemberListRequestDescriptor, bytes, messageStart, messageEnd) !== undefined) return true;
-  return !decodeMemberListRequest(bytes, messageStart, messageEnd).linearizable;
+/** Returns whether the call concerns this member or needs no peer, so that its client has no reason to move. */
+export function isLocalCall(call: Call): boolean {
+  return includes(servedMethods[call.method]!.local, call);
+}
+
+function includes(scope: Scope, { method, bytes, messageStart: start, messageEnd: end }: Call): boolean {
+  if (scope === "all" || scope === "none") return scope === "all";
+  const { request } = servedMethods[method]!;
+  // Include a malformed request, so that the client gets the parse error.
+  if (validate(request, bytes, start, end) !== undefined) return true;
+  if (request !== RangeRequestDescriptor) return !decodeMemberListRequest(bytes, start, end).linearizable;
+  const { serializable, key, rangeEnd } = decodeRangeRequest(bytes, start, end);
+  return serializable || (scope === "serializableOrHealth" && rangeEnd.length === 0 && latin1Of(key) === "health");
 }

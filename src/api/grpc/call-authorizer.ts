@@ -16,6 +16,7 @@ import {
 import {
   anonymousCaller,
   invalidTokenCaller,
+  type MemberClock,
   type MemberCore,
   Permission,
   type RenewalCheck,
@@ -26,6 +27,7 @@ import type { Identities } from "./identities.js";
 
 interface CallAuthorizerOptions {
   readonly core: MemberCore;
+  readonly clock: MemberClock;
   readonly call: CallContext;
   readonly identities: Identities;
   readonly held: HeldCalls;
@@ -42,6 +44,7 @@ interface LongRenewal {
 
 export class CallAuthorizer {
   readonly #core: MemberCore;
+  readonly #clock: MemberClock;
   readonly #call: CallContext;
   readonly #identities: Identities;
   readonly #held: HeldCalls;
@@ -50,8 +53,9 @@ export class CallAuthorizer {
   readonly #longRenewals = new Fifo<LongRenewal>();
   readonly #failCall = (error: EtcdError): void => this.#call.fail(error);
 
-  constructor({ core, call, identities, held, resume }: CallAuthorizerOptions) {
+  constructor({ core, clock, call, identities, held, resume }: CallAuthorizerOptions) {
     this.#core = core;
+    this.#clock = clock;
     this.#call = call;
     this.#identities = identities;
     this.#held = held;
@@ -69,23 +73,26 @@ export class CallAuthorizer {
   }
 
   /**
-   * Like `identify`, but allows for a client that has just authenticated at another member. If the token may come from
-   * an entry that this member has not applied, holds the call, returns false, and runs `retry` after catching up.
+   * Whether the token that `identify` has not found may come from a login that this member has not applied yet, as when
+   * the client has just authenticated at another member. False if there is no room to hold the call.
    */
-  identifyOrHold(retry: () => void): boolean {
-    if (!this.isEnabled) return true;
+  get mayTokenBePending(): boolean {
     const { record } = this.#call;
-    this.identify();
-    if (record.caller !== invalidTokenCaller || this.#held.isFull) return true;
-    const tokenIndex = this.#identities.awaitedIndexOf(record);
-    if (tokenIndex === null) return true;
+    return (
+      record.caller === invalidTokenCaller && !this.#held.isFull && this.#identities.awaitedIndexOf(record) !== null
+    );
+  }
+
+  /** Holds a call whose token may be pending, and runs `retry` on it after catching up. */
+  holdForToken(retry: () => void): void {
+    const { record } = this.#call;
+    const tokenIndex = this.#identities.awaitedIndexOf(record)!;
     const call = this.#held.hold(record);
     const resume = (): void => this.#resume(call, retry);
     const { cluster, commitIndex } = this.#core;
     // A client can put any index in a token, so never wait for one that is not known to be committed.
     if (commitIndex > tokenIndex) cluster.barriers.applied(resume, tokenIndex + 1);
     else cluster.barriers.linearizable(resume);
-    return false;
   }
 
   /** Returns true if the caller is an authenticated user, or none is required. Otherwise fails the call. */
@@ -122,7 +129,7 @@ export class CallAuthorizer {
     const step = check.next();
     if (step.done === true) return finish(step.value);
     this.#longRenewals.push({ call: this.#held.hold(record), check, finish });
-    if (this.#longRenewals.length === 1) setImmediate(this.#advanceRenewals);
+    if (this.#longRenewals.length === 1) this.#clock.defer(this.#advanceRenewals);
   }
 
   readonly #advanceRenewals = (): void => {
@@ -134,7 +141,7 @@ export class CallAuthorizer {
       if (step.done !== true) renewals.push(renewals.first);
       else if (!isCanceled) this.#resume(call, () => finish(step.value));
     }
-    if (renewals.length > 0) setImmediate(this.#advanceRenewals);
+    if (renewals.length > 0) this.#clock.defer(this.#advanceRenewals);
   };
 
   /** Waits until this member has caught up with the cluster. Then checks the permissions of a transaction. */

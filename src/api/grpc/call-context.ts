@@ -22,6 +22,12 @@ export class CallContext {
     this.#server = server;
   }
 
+  /** Makes the only record in `bytes` the current one. */
+  select(bytes: Uint8Array): void {
+    this.record.reset(bytes, bytes.length);
+    this.record.next();
+  }
+
   /** Returns the encoded request, which is `bytes[start, end)`. */
   request(): [bytes: Uint8Array, start: number, end: number] {
     const { bytes, messageStart, messageEnd } = this.record;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimpleTokens } from "../../state/auth/index.js";
 import { silentLogger } from "../../platform/base/index.js";
-import { ErrNotCapable, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
+import { ErrDiverged, ErrNotCapable, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { CallKind } from "../../platform/native/index.js";
 import { encodeDeleteRangeRequest, encodePutRequest, encodeTxnRequest } from "../../proto/index.js";
@@ -44,6 +44,7 @@ class Harness {
       unreadCalls: { paused: () => this.reached.push("paused"), read: () => {} },
     },
     isLeader: true,
+    isDiverged: false,
     space: { isOutOfSpace: () => false, admitsAnyDelete: true },
     keyIndex: { rejects: () => false },
     withdrawal: { isOffline: false },
@@ -56,6 +57,10 @@ class Harness {
         return null;
       },
       readLinearizable: () => this.reached.push("readLinearizable"),
+      permissions: {
+        check: (...args: [number, number, number, number, (error: null) => void]) =>
+          this.barriers.push(() => args[4](null)),
+      },
       calls: { send: () => this.reached.push("apply") },
       flush: () => {},
     },
@@ -266,4 +271,21 @@ test("stops reading calls while the write queue is full, and reports that to the
   assert.deepEqual(new Set(harness.reached.splice(0)), new Set(["paused"]));
   harness.allowProposals(1);
   assert.deepEqual([harness.reached, harness.errors], [["propose", "respond"], []]);
+});
+
+test("a held call passes admission again, whatever it has waited for", () => {
+  const harness = new Harness();
+  harness.allowProposals(0);
+  harness.core.requests.callers.isAuthOn = true;
+  harness.call(1, methodIndex("/etcdserverpb.KV/Range"), Uint8Array.of(0x0a, 1, 107), "x.11");
+  harness.call(2, methodIndex("/etcdserverpb.Maintenance/Snapshot"));
+  harness.put(3, 100_000);
+  harness.core.isDiverged = true;
+  for (const pass of harness.barriers) pass();
+  harness.allowProposals(1);
+  assert.deepEqual(
+    harness.errors,
+    [1, 2, 3].map((callId) => ({ callId, error: new ErrDiverged() })),
+  );
+  assert.deepEqual(harness.reached, ["linearizable"]);
 });

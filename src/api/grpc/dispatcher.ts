@@ -1,29 +1,28 @@
 /**
- * Drains batches of call records from the edge and takes each new call through the stages of etcd's interceptor chain:
+ * Drains batches of call records from the edge and takes each new call through these stages:
  *
- *   tracing (call-observer.ts) → admission (admission.ts) → authentication (call-authorizer.ts) → handler (router.ts)
+ *   tracing (call-observer.ts) → authentication (call-authorizer.ts) → admission (admission.ts) → handler (router.ts)
  *
  * A member that is out of service also asks the client to make its next calls elsewhere (redirector.ts).
  *
- * Key-value handlers also apply rate limits (call-throttle.ts). A stage that cannot decide yet holds the call
- * (held-calls.ts). A call resumed after waiting for its token or rate limit passes the checks again, because the member's
- * state may have changed, but does not repeat that wait. The same goes for a write that has waited for backpressure to
- * end (write-queue.ts).
+ * Admission may hold a call for its token (held-calls.ts). Once the request is known to be valid, its handler may hold it
+ * for a permission, a rate limit (call-throttle.ts) or backpressure (write-queue.ts). Every held call resumes in
+ * `#resume`, where it passes admission again, because the member's status may have changed.
  *
  * Thread: main. Each batch is one pass and one flush. Its buffer is reused, so nothing may keep a reference to it.
  */
 import { bufferBytes, type Logger } from "../../platform/base/index.js";
 import type { Metric, Value } from "../../platform/metrics/index.js";
-import { CallFlag, CallKind, InboxBuffer } from "../../platform/native/index.js";
-import { ErrDiverged, ErrTooManyRequests, ErrWithdrawn } from "../../proto/errors/index.js";
+import { CallKind, InboxBuffer } from "../../platform/native/index.js";
+import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import type { ConcurrencyMessage } from "../http/index.js";
 import { LoadAccounts } from "../load/load-accounts.js";
-import { isRejectedAsLearner, isServedWhileDiverged, admissionError } from "./admission.js";
+import { admissionOf, statusOf, type MemberStatus } from "./admission.js";
 import { CallAuthorizer } from "./call-authorizer.js";
 import { CallContext } from "./call-context.js";
 import { CallObserver, type CallObserverOptions } from "./call-observer.js";
-import { CallThrottle, type Throttle, unthrottled } from "./call-throttle.js";
+import { CallThrottle, unthrottled } from "./call-throttle.js";
 import { Connections, logRejectedClient } from "./connections.js";
 import { HandedOverCalls } from "./handed-over-calls.js";
 import { type HeldCall, HeldCalls } from "./held-calls.js";
@@ -93,10 +92,11 @@ export class Dispatcher {
     const handedOver = new HandedOverCalls(options.handOver);
     const authorizer = new CallAuthorizer({
       core,
+      clock: server.clock,
       call,
       identities,
       held,
-      resume: (heldCall, next) => this.#resume([heldCall], next),
+      resume: (heldCall, next) => this.#releaseHeld([heldCall], next),
     });
     this.#server = server;
     this.#source = source;
@@ -110,7 +110,7 @@ export class Dispatcher {
       call,
       held,
       counter: options.rateLimited,
-      resume: (calls) => this.#resume(calls, () => this.#startCall(unthrottled)),
+      resume: (calls) => this.#releaseHeld(calls, this.#startUnthrottled),
     });
     this.#handedOver = handedOver;
     const load = server.config.loadAccounting
@@ -155,12 +155,7 @@ export class Dispatcher {
   }
 
   #releaseWrites(): void {
-    const { record } = this.#call;
-    this.#writes.release((bytes) => {
-      record.reset(bytes, bytes.length);
-      record.next();
-      this.#startCall(unthrottled);
-    });
+    this.#writes.release((bytes) => this.#resume(bytes, this.#startUnthrottled));
     this.#call.flush();
   }
 
@@ -175,7 +170,8 @@ export class Dispatcher {
     const length = this.#inbox.receive((into) => this.#source.drain(into));
     leases.unreadCalls.read(length);
     if (length > 0) {
-      for (record.reset(this.#inbox.bytes, length); record.next();) this.#dispatchRecord();
+      const status = statusOf(this.#server.core);
+      for (record.reset(this.#inbox.bytes, length); record.next();) this.#dispatchRecord(status);
       this.#call.flush();
     }
     this.#inbox.done(length);
@@ -183,17 +179,15 @@ export class Dispatcher {
     return length > 0;
   }
 
-  #dispatchRecord(): void {
+  #dispatchRecord(status: MemberStatus): void {
     const { record } = this.#call;
     if (record.kind === CallKind.Sample) return this.#load?.sampled(record);
     if (!this.#held.isEmpty && this.#held.enqueueIfHeld(record)) return this.#enforceHeldLimit();
     switch (record.kind) {
       case CallKind.Call:
-        this.#redirector.started(record);
-        return this.#startCall(this.#throttle);
+        return this.#startCall(status);
       case CallKind.Message:
-        if (this.#authorizer.identifyOrHold(this.#deliverAfterTokenWait)) this.#router.deliver();
-        return;
+        return this.#receiveMessage();
       case CallKind.Cancel:
         return this.#writes.remove(record.callId) ? undefined : this.#router.deliver();
       case CallKind.Connect:
@@ -213,52 +207,50 @@ export class Dispatcher {
     }
   }
 
-  #startCall(throttle: Throttle): void {
-    if (this.#admit() && this.#authorizer.identifyOrHold(this.#startAfterTokenWait)) this.#router.start(throttle);
-  }
-
-  readonly #startAfterTokenWait = (): void => {
-    if (!this.#admit()) return;
-    this.#authorizer.identify();
-    this.#router.start(this.#throttle);
-  };
-
-  readonly #deliverAfterTokenWait = (): void => {
-    this.#authorizer.identify();
-    this.#router.deliver();
-  };
-
-  /** Returns true if the member can serve the current call in its present state. Otherwise fails the call. */
-  #admit(): boolean {
-    const { core } = this.#server;
+  #startCall(status: MemberStatus): void {
     const { record } = this.#call;
+    this.#redirector.started(record);
     this.#observer.started(record);
-    // As in etcd, the server's own health-check reads are allowed on a learner.
-    const isInternal = (record.flags & CallFlag.Root) !== 0;
-    // The clients have been disconnected. A canceled lock call must not delete the key that its retry needs elsewhere.
-    if (core.withdrawal.isOffline && !isInternal) {
-      this.#call.fail(new ErrWithdrawn());
-      return false;
-    }
-    const isUnsupportedOnLearner = !isInternal && isRejectedAsLearner(core, record);
-    const isWithheld = core.isDiverged && !isInternal && !isServedWhileDiverged(core, record);
-    const error = isWithheld ? new ErrDiverged() : admissionError(core, record.flags, isUnsupportedOnLearner);
-    if (error !== null) this.#call.fail(error);
-    return error === null;
+    this.#authorizer.identify();
+    this.#admit(status, this.#authorizer.mayTokenBePending, this.#start);
   }
 
-  /** Releases held calls: runs `next` on the first record of each, then dispatches the records that followed it. */
-  #resume(calls: readonly HeldCall[], next: () => void): void {
-    const { record } = this.#call;
+  /** A stream's token is checked again for each of its messages. */
+  #receiveMessage(): void {
+    this.#authorizer.identify();
+    if (this.#authorizer.mayTokenBePending) this.#authorizer.holdForToken(this.#deliver);
+    else this.#deliver();
+  }
+
+  readonly #start = (): void => this.#router.start(this.#throttle);
+  readonly #startUnthrottled = (): void => this.#router.start(unthrottled);
+  readonly #deliver = (): void => this.#router.deliver();
+
+  #admit(status: MemberStatus, mayTokenBePending: boolean, serve: () => void): void {
+    const admission = admissionOf(this.#call.record, status, mayTokenBePending);
+    if (admission === "serve") serve();
+    else if (admission === "hold") this.#authorizer.holdForToken(serve);
+    else this.#call.fail(new admission());
+  }
+
+  /** Resumes held calls with `next`, and dispatches the records that have arrived for them in the meantime. */
+  #releaseHeld(calls: readonly HeldCall[], next: () => void): void {
     for (const call of calls) {
       this.#held.release(call, (bytes, isFirst) => {
-        record.reset(bytes, bytes.length);
-        record.next();
-        if (isFirst) next();
-        else this.#dispatchRecord();
+        if (isFirst) return this.#resume(bytes, next);
+        this.#call.select(bytes);
+        this.#dispatchRecord(statusOf(this.#server.core));
       });
     }
     this.#call.flush();
+  }
+
+  /** Continues with `next` where the record in `bytes` was held. It does not wait for its token a second time. */
+  #resume(bytes: Uint8Array, next: () => void): void {
+    this.#call.select(bytes);
+    this.#authorizer.identify();
+    if (this.#call.record.kind === CallKind.Call) this.#admit(statusOf(this.#server.core), false, next);
+    else next();
   }
 
   /** Fails a held stream whose client keeps sending after the buffer for held calls is full. */

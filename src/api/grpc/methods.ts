@@ -5,96 +5,136 @@
 import { type EtcdError, unmarshalMessageError, unmarshalRequestError } from "../../proto/errors/index.js";
 import { methods as allMethods, type MethodDescriptor } from "../../proto/index.js";
 
-const handedOverPaths = [
-  "/v3lockpb.Lock/Lock",
-  "/v3lockpb.Lock/Unlock",
-  "/v3electionpb.Election/Campaign",
-  "/v3electionpb.Election/Proclaim",
-  "/v3electionpb.Election/Leader",
-  "/v3electionpb.Election/Observe",
-  "/v3electionpb.Election/Resign",
-] as const;
+/**
+ * Some of an RPC's calls. "serializable" applies to Range and MemberList. "serializableOrHealth" adds the read with which
+ * `etcdctl endpoint health` tests a member.
+ */
+export type Scope = "all" | "none" | "serializable" | "serializableOrHealth";
 
-/** Path of an RPC that the HTTP thread serves. */
-export type HandedOverPath = (typeof handedOverPaths)[number];
+/** What the member needs to know about an RPC, other than its schema and its handler. */
+interface Traits {
+  /** The thread or service that receives the later events of a call, such as its cancellation. */
+  readonly owner: "apply" | "http" | "leases" | "snapshots" | "cluster" | "health";
+  /** The calls that are served in each of these roles and standings. See `MemberStatus`. */
+  readonly onLearner: Scope;
+  readonly onServingLearner: Scope;
+  readonly whileDisputed: Scope;
+  readonly whileQuarantined: Scope;
+  /** The calls that concern this member or need no peer. A withdrawn member does not ask their clients to move. */
+  readonly local: Scope;
+  /** Whether a call may wait for as long as its client does, without any further request. */
+  readonly isEndless: boolean;
+  /** Whether the request reads or writes keys, to whose prefix its load is attributed. */
+  readonly namesKeys: boolean;
+  /** etcd's name for the span of the operation, if it has one. */
+  readonly span: string | undefined;
+}
 
-const servedPaths = [
-  "/etcdserverpb.KV/Range",
-  "/etcdserverpb.KV/Put",
-  "/etcdserverpb.KV/DeleteRange",
-  "/etcdserverpb.KV/Txn",
-  "/etcdserverpb.KV/RangeStream",
-  "/etcdserverpb.KV/Compact",
-  "/etcdserverpb.Lease/LeaseGrant",
-  "/etcdserverpb.Lease/LeaseRevoke",
-  "/etcdserverpb.Lease/LeaseKeepAlive",
-  "/etcdserverpb.Lease/LeaseTimeToLive",
-  "/etcdserverpb.Lease/LeaseLeases",
-  "/etcdserverpb.Maintenance/Alarm",
-  "/etcdserverpb.Maintenance/Status",
-  "/etcdserverpb.Maintenance/Hash",
-  "/etcdserverpb.Maintenance/HashKV",
-  "/etcdserverpb.Maintenance/Snapshot",
-  "/etcdserverpb.Maintenance/Defragment",
-  "/etcdserverpb.Maintenance/MoveLeader",
-  "/etcdserverpb.Maintenance/Downgrade",
-  "/etcdserverpb.Cluster/MemberList",
-  "/etcdserverpb.Cluster/MemberAdd",
-  "/etcdserverpb.Cluster/MemberRemove",
-  "/etcdserverpb.Cluster/MemberUpdate",
-  "/etcdserverpb.Cluster/MemberPromote",
-  "/etcdserverpb.Auth/Authenticate",
-  "/etcdserverpb.Auth/AuthStatus",
-  "/etcdserverpb.Auth/AuthEnable",
-  "/etcdserverpb.Auth/AuthDisable",
-  "/etcdserverpb.Auth/UserAdd",
-  "/etcdserverpb.Auth/UserGet",
-  "/etcdserverpb.Auth/UserList",
-  "/etcdserverpb.Auth/UserDelete",
-  "/etcdserverpb.Auth/UserChangePassword",
-  "/etcdserverpb.Auth/UserGrantRole",
-  "/etcdserverpb.Auth/UserRevokeRole",
-  "/etcdserverpb.Auth/RoleAdd",
-  "/etcdserverpb.Auth/RoleGet",
-  "/etcdserverpb.Auth/RoleList",
-  "/etcdserverpb.Auth/RoleDelete",
-  "/etcdserverpb.Auth/RoleGrantPermission",
-  "/etcdserverpb.Auth/RoleRevokePermission",
-  "/etcdserverpb.Watch/Watch",
-  "/tenantspb.Tenants/Change",
-  "/tenantspb.Tenants/List",
-  "/usagepb.Usage/List",
-  "/loadpb.Load/List",
-  "/withdrawalpb.Withdrawal/Drain",
-  "/withdrawalpb.Withdrawal/Undrain",
-  "/replacementpb.Replacement/Replace",
-  "/replacementpb.Replacement/Abandon",
-  "/replacementpb.Replacement/Readiness",
-  ...handedOverPaths,
-  "/grpc.health.v1.Health/Check",
-  "/grpc.health.v1.Health/List",
-  "/grpc.health.v1.Health/Watch",
-] as const;
+const defaults: Traits = {
+  owner: "apply",
+  onLearner: "none",
+  onServingLearner: "all",
+  whileDisputed: "none",
+  whileQuarantined: "none",
+  local: "none",
+  isEndless: false,
+  namesKeys: false,
+  span: undefined,
+};
+
+/** Describes the member without returning its keys. */
+const diagnostic = { whileDisputed: "all", whileQuarantined: "all", local: "all" } as const;
+/** Lets an operator end a dispute, as long as the member takes part in Raft. */
+const endsDispute = { whileDisputed: "all" } as const;
+/** Changes the cluster's members or its version. */
+const changesCluster = { owner: "cluster", onServingLearner: "none" } as const;
+
+const table = {
+  "/etcdserverpb.KV/Range": {
+    namesKeys: true,
+    span: "range",
+    onLearner: "serializable",
+    local: "serializableOrHealth",
+  },
+  "/etcdserverpb.KV/Put": { namesKeys: true, span: "put" },
+  "/etcdserverpb.KV/DeleteRange": { namesKeys: true, span: "delete_range" },
+  "/etcdserverpb.KV/Txn": { namesKeys: true, span: "txn" },
+  "/etcdserverpb.KV/RangeStream": { namesKeys: true },
+  "/etcdserverpb.KV/Compact": { span: "compact" },
+  "/etcdserverpb.Lease/LeaseGrant": { span: "lease_grant" },
+  "/etcdserverpb.Lease/LeaseRevoke": { span: "lease_revoke" },
+  "/etcdserverpb.Lease/LeaseKeepAlive": { owner: "leases" },
+  "/etcdserverpb.Lease/LeaseTimeToLive": {},
+  "/etcdserverpb.Lease/LeaseLeases": {},
+  "/etcdserverpb.Maintenance/Alarm": {},
+  "/etcdserverpb.Maintenance/Status": { ...diagnostic, onLearner: "all" },
+  "/etcdserverpb.Maintenance/Hash": diagnostic,
+  "/etcdserverpb.Maintenance/HashKV": diagnostic,
+  "/etcdserverpb.Maintenance/Snapshot": { owner: "snapshots", onLearner: "all", local: "all" },
+  "/etcdserverpb.Maintenance/Defragment": { local: "all" },
+  "/etcdserverpb.Maintenance/MoveLeader": { ...endsDispute, owner: "cluster", local: "all" },
+  "/etcdserverpb.Maintenance/Downgrade": changesCluster,
+  "/etcdserverpb.Cluster/MemberList": { ...endsDispute, whileQuarantined: "serializable", local: "serializable" },
+  "/etcdserverpb.Cluster/MemberAdd": changesCluster,
+  "/etcdserverpb.Cluster/MemberRemove": { ...changesCluster, ...endsDispute },
+  "/etcdserverpb.Cluster/MemberUpdate": changesCluster,
+  "/etcdserverpb.Cluster/MemberPromote": changesCluster,
+  "/etcdserverpb.Auth/Authenticate": endsDispute,
+  "/etcdserverpb.Auth/AuthStatus": {},
+  "/etcdserverpb.Auth/AuthEnable": {},
+  "/etcdserverpb.Auth/AuthDisable": {},
+  "/etcdserverpb.Auth/UserAdd": {},
+  "/etcdserverpb.Auth/UserGet": {},
+  "/etcdserverpb.Auth/UserList": {},
+  "/etcdserverpb.Auth/UserDelete": {},
+  "/etcdserverpb.Auth/UserChangePassword": {},
+  "/etcdserverpb.Auth/UserGrantRole": {},
+  "/etcdserverpb.Auth/UserRevokeRole": {},
+  "/etcdserverpb.Auth/RoleAdd": {},
+  "/etcdserverpb.Auth/RoleGet": {},
+  "/etcdserverpb.Auth/RoleList": {},
+  "/etcdserverpb.Auth/RoleDelete": {},
+  "/etcdserverpb.Auth/RoleGrantPermission": {},
+  "/etcdserverpb.Auth/RoleRevokePermission": {},
+  "/etcdserverpb.Watch/Watch": { isEndless: true },
+  "/tenantspb.Tenants/Change": {},
+  "/tenantspb.Tenants/List": {},
+  "/usagepb.Usage/List": {},
+  "/loadpb.Load/List": { onLearner: "all", local: "all" },
+  "/withdrawalpb.Withdrawal/Drain": { owner: "cluster", local: "all" },
+  "/withdrawalpb.Withdrawal/Undrain": { owner: "cluster", local: "all" },
+  "/replacementpb.Replacement/Replace": changesCluster,
+  "/replacementpb.Replacement/Abandon": changesCluster,
+  "/replacementpb.Replacement/Readiness": { owner: "cluster" },
+  "/v3lockpb.Lock/Lock": { owner: "http", isEndless: true },
+  "/v3lockpb.Lock/Unlock": { owner: "http" },
+  "/v3electionpb.Election/Campaign": { owner: "http", isEndless: true },
+  "/v3electionpb.Election/Proclaim": { owner: "http" },
+  "/v3electionpb.Election/Leader": { owner: "http" },
+  "/v3electionpb.Election/Observe": { owner: "http", isEndless: true },
+  "/v3electionpb.Election/Resign": { owner: "http" },
+  "/grpc.health.v1.Health/Check": diagnostic,
+  "/grpc.health.v1.Health/List": diagnostic,
+  "/grpc.health.v1.Health/Watch": { ...diagnostic, owner: "health" },
+} as const satisfies Record<string, Partial<Traits>>;
 
 /** Path of a served RPC. */
-export type ServedPath = (typeof servedPaths)[number];
+export type ServedPath = keyof typeof table;
+/** Path of an RPC that the HTTP thread serves. */
+export type HandedOverPath = { [P in ServedPath]: (typeof table)[P] extends { owner: "http" } ? P : never }[ServedPath];
+
+export type ServedMethod = MethodDescriptor & Traits;
 
 /** Served RPCs by method index. */
-export const servedMethods: readonly MethodDescriptor[] = servedPaths.map((path) => {
+export const servedMethods: readonly ServedMethod[] = Object.entries(table).map(([path, traits]) => {
   const found = allMethods.find((method) => method.path === path);
   if (found === undefined) throw new Error(`no .proto file describes ${path}`);
-  return found;
+  return { ...found, ...defaults, ...traits };
 });
-
-/** Unary RPCs that may block for as long as the client is willing to wait. */
-export const blockingPaths: ReadonlySet<string> = new Set<ServedPath>([
-  "/v3lockpb.Lock/Lock",
-  "/v3electionpb.Election/Campaign",
-]);
 
 /** Index of `path` in the table. */
 export function methodIndex(path: ServedPath): number {
-  return servedPaths.indexOf(path);
+  return servedMethods.findIndex((method) => method.path === path);
 }
 
 /**

@@ -9,7 +9,7 @@
  */
 import { gatewayCallBit, type CallBatchReader } from "../../platform/native/index.js";
 import { requestTimeoutMs, type CancelTimer, type EtcdServer } from "../../server/index.js";
-import { isServedWhileWithdrawn } from "./admission.js";
+import { isLocalCall } from "./admission.js";
 import type { Router } from "./router.js";
 
 /** Time for which a new connection waits. One call per wait still reaches this member. */
@@ -59,7 +59,7 @@ export class Redirector {
   /** Must be called for each new call, before anything responds to it. */
   started(record: CallBatchReader): void {
     if (this.#delayMs === 0 || record.callId >= gatewayCallBit) return;
-    if (this.#server.core.isDiverged || !isServedWhileWithdrawn(record)) this.#server.replies.goAway(record.callId);
+    if (this.#server.core.isDiverged || !isLocalCall(record)) this.#server.replies.goAway(record.callId);
   }
 
   /**

@@ -216,23 +216,15 @@ export class Router {
     this.#handlers = servedMethods.map(({ path }) =>
       path in table ? table[path as keyof typeof table] : () => this.#handOver(),
     );
-    const owners: Partial<Record<string, CallOwner>> = {
-      "/etcdserverpb.Lease/LeaseKeepAlive": this.#leases,
-      "/etcdserverpb.Maintenance/Snapshot": server.snapshots,
-      "/etcdserverpb.Maintenance/MoveLeader": this.#cluster,
-      "/etcdserverpb.Maintenance/Downgrade": this.#cluster,
-      "/etcdserverpb.Cluster/MemberAdd": this.#cluster,
-      "/etcdserverpb.Cluster/MemberRemove": this.#cluster,
-      "/etcdserverpb.Cluster/MemberUpdate": this.#cluster,
-      "/etcdserverpb.Cluster/MemberPromote": this.#cluster,
-      "/withdrawalpb.Withdrawal/Drain": this.#cluster,
-      "/withdrawalpb.Withdrawal/Undrain": this.#cluster,
-      "/replacementpb.Replacement/Replace": this.#cluster,
-      "/replacementpb.Replacement/Abandon": this.#cluster,
-      "/replacementpb.Replacement/Readiness": this.#cluster,
-      "/grpc.health.v1.Health/Watch": this.#health,
+    const owners = {
+      apply: null,
+      http: this.#handedOver,
+      leases: this.#leases,
+      snapshots: server.snapshots,
+      cluster: this.#cluster,
+      health: this.#health,
     };
-    this.#owners = servedMethods.map(({ path }) => owners[path] ?? (path in table ? null : this.#handedOver));
+    this.#owners = servedMethods.map(({ owner }) => owners[owner]);
   }
 
   /** Runs the handler of the call that the current record starts. */

@@ -57,15 +57,9 @@ export const gatewayPrefix = "/v3/";
 /** The prefix of etcd 3.3, which is still supported. */
 export const oldGatewayPrefix = "/v3beta/";
 
-/** RPCs whose response may be delayed or continue indefinitely. */
-const endlessCalls: ReadonlySet<string> = new Set([
-  "/etcdserverpb.Watch/Watch",
-  "/v3lockpb.Lock/Lock",
-  "/v3electionpb.Election/Campaign",
-  "/v3electionpb.Election/Observe",
-]);
-
-/** The gateway paths of `endlessCalls`, under both prefixes. */
-export const endlessGatewayPaths: readonly string[] = Object.entries(gatewayRoutes)
-  .filter(([, call]) => endlessCalls.has(call))
-  .flatMap(([path]) => [path, path.replace(gatewayPrefix, oldGatewayPrefix)]);
+/** Returns the gateway paths of an RPC, under both prefixes. */
+export function gatewayPathsOf(rpcPath: string): string[] {
+  return Object.keys(gatewayRoutes)
+    .filter((path) => gatewayRoutes[path] === rpcPath)
+    .flatMap((path) => [path, path.replace(gatewayPrefix, oldGatewayPrefix)]);
+}

@@ -10,7 +10,7 @@
  * exits.
  */
 export type { GatewayCounts } from "./gateway-counts.js";
-export { endlessGatewayPaths, gatewayRoutes } from "./gateway-routes.js";
+export { gatewayPathsOf, gatewayRoutes } from "./gateway-routes.js";
 export type { ConcurrencyCall, ConcurrencyMessage, HttpWorkerData } from "./http-messages.js";
 export { HttpThread } from "./http-thread.js";
 export { decodeJson } from "./json-decode.js";

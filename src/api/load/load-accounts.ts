@@ -6,7 +6,7 @@
  */
 import { type CallBatchReader, CallKind, MetadataTag } from "../../platform/native/index.js";
 import { emptyBytes, type LoadCertificate, type LoadResponseInit } from "../../proto/index.js";
-import { servedMethods } from "../grpc/methods.js";
+import { servedMethods, type ServedMethod } from "../grpc/methods.js";
 import { LeaseOwners } from "./lease-owners.js";
 import { Ranking, type Source } from "./ranking.js";
 import { decodeSample, fieldAt, fieldsOf, headBytes, Sampler, varintOf, type Sample } from "./sample.js";
@@ -83,8 +83,8 @@ export class LoadAccounts {
   /** Handles a Sample record. */
   sampled(record: CallBatchReader): void {
     const sample = decodeSample(record.bytes, record.messageStart, record.messageEnd);
-    const { path } = servedMethods[record.method]!;
-    const { key, put } = subjectOf(path, sample);
+    const method = servedMethods[record.method]!;
+    const { key, put } = subjectOf(method, sample);
     const source = this.#sourceOf(record);
     const prefix = prefixOf(key);
     const { rankings } = this.#currentPeriod();
@@ -95,7 +95,7 @@ export class LoadAccounts {
     add("keys-scanned", sample.keys);
     if (put.length > 0) add("bytes-written", sample.requestBytes);
     if (varintOf(fieldAt(put, 3)) !== 0n) add("leased-puts", 1);
-    if (path.endsWith("/LeaseGrant") && sample.responseBytes > 0)
+    if (method.path.endsWith("/LeaseGrant") && sample.responseBytes > 0)
       this.#leases.granted(varintOf(fieldAt(sample.response, 2)), source, sample.weight);
   }
 
@@ -169,10 +169,13 @@ function prefixOf(key: Uint8Array): string | null {
 }
 
 /** Returns the key to which a sample is attributed, and its first PutRequest. Either may be empty. */
-function subjectOf(path: string, { request, response }: Sample): { key: Uint8Array; put: Uint8Array } {
+function subjectOf(
+  { path, namesKeys }: ServedMethod,
+  { request, response }: Sample,
+): { key: Uint8Array; put: Uint8Array } {
   // WatchResponse.events, Event.kv, KeyValue.key
   if (path === "/etcdserverpb.Watch/Watch") return { key: fieldAt(response, 11, 2, 1), put: emptyBytes };
-  if (!/KV\/(?!Compact)/.test(path)) return { key: emptyBytes, put: emptyBytes };
+  if (!namesKeys) return { key: emptyBytes, put: emptyBytes };
   if (!path.endsWith("/Txn")) return { key: fieldAt(request, 1), put: path.endsWith("/Put") ? request : emptyBytes };
   const operations = [...fieldsOf(request, 2), ...fieldsOf(request, 3)];
   const [put = emptyBytes] = operations.flatMap((operation) => fieldsOf(operation, 2));

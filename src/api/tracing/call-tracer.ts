@@ -7,6 +7,7 @@
 import { randomBytes } from "node:crypto";
 import { nowMs } from "../../platform/base/index.js";
 import { grpcCodeNames, type GrpcCode } from "../../proto/errors/index.js";
+import { servedMethods } from "../grpc/methods.js";
 import { MetadataTag, type CallBatchReader } from "../../platform/native/index.js";
 import { SpanKind, type Span } from "./span-exporter.js";
 
@@ -38,16 +39,7 @@ interface TracedCallResult {
 const callsMax = 10_000;
 const noParent = new Uint8Array(0);
 
-/** etcd's span name for each method's operation. */
-const operations: Readonly<Record<string, string>> = {
-  "/etcdserverpb.KV/Range": "range",
-  "/etcdserverpb.KV/Put": "put",
-  "/etcdserverpb.KV/DeleteRange": "delete_range",
-  "/etcdserverpb.KV/Txn": "txn",
-  "/etcdserverpb.KV/Compact": "compact",
-  "/etcdserverpb.Lease/LeaseGrant": "lease_grant",
-  "/etcdserverpb.Lease/LeaseRevoke": "lease_revoke",
-};
+const operations = new Map(servedMethods.map(({ path, span }) => [path, span]));
 
 export class CallTracer {
   readonly #sink: SpanSink;
@@ -106,7 +98,7 @@ export class CallTracer {
       },
       hasFailed: code !== 0,
     });
-    const operation = operations[path];
+    const operation = operations.get(path);
     if (operation === undefined) return;
     const inner = add(operation, id, receivedMs);
     if (committedMs === undefined) return;
