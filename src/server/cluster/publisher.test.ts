@@ -88,6 +88,21 @@ test("clears NOSPACE that was proposed but not yet active when space returns", (
   assert.deepEqual(actions(), [1, 2]);
 });
 
+test("clears NOSPACE again if it becomes active late, within the request timeout, and the first attempt was lost", () => {
+  for (const [lateMs, expected] of [
+    [timeoutMs, [1, 2, 2]],
+    [timeoutMs + 1, [1, 2]],
+  ] as const) {
+    const { publisher, actions } = createHarness();
+    publisher.membersChanged([self]);
+    publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
+    publisher.tick(lateMs);
+    publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
+    publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
+    assert.deepEqual(actions(), expected);
+  }
+});
+
 test("clears the previous run's disk NOSPACE alarm once it is applied, if there is space", () => {
   const shortage = { isSet: true };
   const { publisher, actions } = createHarness("3.7.0", shortage);
