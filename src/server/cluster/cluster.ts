@@ -36,6 +36,7 @@ import type { RaftLoop } from "../raft/raft-loop.js";
 import type { TimeoutErrorSource } from "../requests/proposals.js";
 import type { RequestIdGenerator } from "../requests/request-id.js";
 import { requestTimeoutMs, type Requests } from "../requests/requests.js";
+import { PeerSurvey } from "../withdrawal/peer-survey.js";
 
 const promotionRetryMs = 1000;
 
@@ -62,6 +63,7 @@ export class Cluster implements TimeoutErrorSource {
   readonly replacements: Replacements;
   readonly readiness: Readiness;
   readonly bids: Bids;
+  readonly survey: PeerSurvey;
   readonly transfer: LeaderTransfer;
   readonly versions: ClusterVersions;
   readonly downgrades: Downgrades;
@@ -85,7 +87,8 @@ export class Cluster implements TimeoutErrorSource {
     this.barriers = new Barriers(common);
     this.#confChanges = new ConfChanges(common);
     this.bids = new Bids(common);
-    this.transfer = new LeaderTransfer({ ...common, bids: this.bids });
+    this.survey = new PeerSurvey(common);
+    this.transfer = new LeaderTransfer({ ...common, bids: this.bids, survey: this.survey });
     this.readiness = new Readiness({ ...common, clusterId: identity.clusterId });
     this.#replacer = new Replacer({ ...common, readiness: this.readiness }, batches);
     const { barriers, leaderCalls } = this;
@@ -192,6 +195,7 @@ export class Cluster implements TimeoutErrorSource {
       case "jointChange":
         this.view.setMembers(event.members);
         this.#replacer.jointChangeApplied(event.index);
+        this.transfer.review();
         break;
       case "members": {
         // See `MembershipStore.setAttributes`.

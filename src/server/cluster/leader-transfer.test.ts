@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import type { Member } from "../../state/membership/index.js";
 import type { MemberProgress } from "../../raft/index.js";
+import { PeerSurvey } from "../withdrawal/peer-survey.js";
 import { ClusterView } from "./cluster-view.js";
 import { FakePeers } from "./fake-peers.test-support.js";
 import { LeaderTransfer } from "./leader-transfer.js";
@@ -13,12 +14,16 @@ class Harness {
   lead = 1n;
   steppedDown = 0;
   drained = 0n;
+  hung = 0n;
   readonly transfers: bigint[] = [];
   readonly active = new Map<bigint, number>();
   readonly priorities = new Map<bigint, number>();
   followers: MemberProgress[] = [];
   readonly log = { commitIndex: 10, lastIndex: 10 };
   readonly subject: LeaderTransfer;
+  readonly view: ClusterView;
+  readonly survey: PeerSurvey;
+  #transferEndMs = 0;
 
   /** Member 1 is the leader. The learners have the highest IDs. */
   constructor(voters: number, learners = 0) {
@@ -34,22 +39,33 @@ class Harness {
       isActive: true,
     }));
     const downgrade = { enabled: false, targetVersion: "" };
+    const transferee = (): bigint => (this.now < this.#transferEndMs ? this.transfers.at(-1)! : 0n);
     const node = {
       progress: () => this.followers,
-      transferLeadership: (to: bigint) => void this.transfers.push(to),
-      stepDown: () => void this.steppedDown++,
+      get transferee() {
+        return transferee();
+      },
+      transferLeadership: (to: bigint) => {
+        this.transfers.push(to);
+        this.#transferEndMs = this.now + 1000;
+      },
+      abdicate: () => assert.fail("no follower is full"),
+      stepDown: () => {
+        this.steppedDown++;
+        this.lead = 0n;
+      },
     };
     const peers = new FakePeers(({ peer, respond }) =>
-      respond({ value: peer.id === this.drained ? "withdrawn" : "healthy" }),
+      peer.id === this.hung ? undefined : respond({ value: peer.id === this.drained ? "withdrawn" : "healthy" }),
     );
+    this.view = new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade });
+    this.survey = new PeerSurvey({ view: this.view, network: peers, nowMs: () => this.now });
     this.subject = new LeaderTransfer({
       localId: 1n,
-      view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
+      view: this.view,
       bids: { priorityOf: (id) => this.priorities.get(id) ?? 0 },
-      network: {
-        activeSince: (id) => this.active.get(id) ?? null,
-        sendRequest: (...args) => peers.sendRequest(...args),
-      },
+      network: { activeSince: (id) => this.active.get(id) ?? null },
+      survey: this.survey,
       electionMs: 1000,
       timeoutMs: 7000,
       nowMs: () => this.now,
@@ -61,7 +77,16 @@ class Harness {
 
   /** Advances time with a stalled disk. */
   stall(milliseconds: number): void {
-    for (const end = this.now + milliseconds; this.now < end; this.now += 100) this.subject.tick(this.now);
+    for (const end = this.now + milliseconds; this.now < end; this.now += 100) {
+      this.subject.tick(this.now);
+      this.subject.review();
+    }
+  }
+
+  /** Lets a replacement demote the leader. */
+  demote(): void {
+    this.view.setMembers([{ ...this.view.local!, isLearner: true, replacedBy: 2n }, ...this.view.others]);
+    this.subject.review();
   }
 }
 
@@ -174,4 +199,47 @@ test("a leader that shuts down prefers the connected voter with the highest prio
   harness.drained = 3n;
   harness.subject.transferBeforeShutdown(() => {});
   assert.deepEqual(harness.transfers, [3n, 2n]);
+});
+
+for (const [motive, leave] of Object.entries<(harness: Harness) => void>({
+  "is demoted": (harness) => harness.demote(),
+  "shuts down": ({ subject }) => subject.transferBeforeShutdown(() => {}),
+  "has a hung WAL": (harness) => harness.stall(2200),
+  "is drained": ({ subject }) =>
+    subject.review({ ailment: { reason: "drained", hasWithdrawn: false }, blockingFollowers: [] }),
+})) {
+  test(`a leader that ${motive} avoids a drained member, and prefers a priority to a longer Raft log`, () => {
+    for (const [priority, successor] of [
+      [0, 3n],
+      [1, 4n],
+    ] as const) {
+      const harness = new Harness(4);
+      harness.active.set(2n, 100).set(3n, 200).set(4n, 300);
+      harness.followers = harness.followers.map((each, i) => ({ ...each, match: [9, 30, 20, 10][i]! }));
+      harness.priorities.set(2n, 2 * priority).set(4n, priority);
+      harness.drained = 2n;
+      harness.survey.poll();
+      leave(harness);
+      assert.deepEqual(harness.transfers, [successor]);
+    }
+  });
+}
+
+test("a demoted leader asks one responsive voter, and then steps down", () => {
+  const harness = new Harness(4);
+  harness.followers[1] = { ...harness.followers[1]!, isActive: false };
+  harness.demote();
+  harness.stall(1000);
+  assert.deepEqual([harness.transfers, harness.steppedDown], [[3n], 0]);
+  harness.stall(100);
+  assert.deepEqual([harness.transfers, harness.steppedDown], [[3n], 1]);
+});
+
+test("a shutdown waits only briefly for the health report of a hung peer, and then avoids it", () => {
+  const harness = new Harness(3);
+  harness.active.set(2n, 100).set(3n, 200);
+  harness.hung = 2n;
+  harness.subject.transferBeforeShutdown(() => {});
+  harness.stall(300);
+  assert.deepEqual(harness.transfers, [3n]);
 });

@@ -1,13 +1,6 @@
 /**
- * Transfers leadership deliberately: at a client's request, when the leader shuts down, or when the leader's disk
- * stalls.
- *
- * A leader that cannot write its WAL keeps sending heartbeats and commits entries through its followers' disks. But it
- * soon stops applying them. Unless withdrawal/ has already replaced it, leadership is therefore transferred
- * once no write has completed for two election timeouts: first to the voter with the longest log, then to the next
- * one. If none takes over, the leader steps down. It remains leader unless a quorum of the other voters is still storing
- * entries that its own disk has not. Otherwise no successor could be elected, and leases could not be renewed. A member
- * also does not campaign while its disk is stalled.
+ * Moves leadership: to the member that a client names, or as leadership-policy.ts decides. Other components only supply
+ * the facts for that policy.
  *
  * Thread: main.
  */
@@ -19,13 +12,16 @@ import {
   ErrUnhealthy,
   type EtcdError,
 } from "../../proto/errors/index.js";
-import { memberIdText, quorumOf, type Member } from "../../state/membership/index.js";
+import { memberIdText } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
-import type { MemberProgress, RaftNode } from "../../raft/index.js";
+import { none, type RaftNode } from "../../raft/index.js";
 import type { Bids } from "../priority/bids.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
+import type { PeerStatus, PeerSurvey } from "../withdrawal/peer-survey.js";
+import { withdrawalPeriodMs } from "../withdrawal/symptoms.js";
 import type { ClusterView } from "./cluster-view.js";
+import { decideLeadership, type Fitness, type Leadership, type LeadershipDecision } from "./leadership-policy.js";
 
 /**
  * Number of ticks that a leader that is shutting down keeps running after its successor is elected. During this time it
@@ -33,19 +29,22 @@ import type { ClusterView } from "./cluster-view.js";
  * coinciding with the new leader's first work.
  */
 const lingerTicks = 2;
+/** Maximum number of ticks for which a leader that is shutting down waits for its peers' health reports. */
+const surveyTicksMax = 3;
 
 interface LeaderTransferOptions {
   readonly localId: bigint;
-  readonly view: ClusterView;
+  readonly view: Pick<ClusterView, "members" | "voters" | "local">;
   readonly bids: Pick<Bids, "priorityOf">;
-  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest">;
+  readonly network: Pick<PeerNetwork, "activeSince">;
+  readonly survey: Pick<PeerSurvey, "poll" | "statusOf">;
   readonly electionMs: number;
   /** How long a leader that is shutting down waits for a successor. */
   readonly timeoutMs: number;
   readonly nowMs: () => number;
   readonly logger: Logger;
   readonly raft: Pick<RaftLoop, "leader" | "commitIndex" | "lastIndex"> & {
-    readonly node: Pick<RaftNode, "progress" | "transferLeadership" | "stepDown">;
+    readonly node: Pick<RaftNode, "progress" | "transferee" | "transferLeadership" | "abdicate" | "stepDown">;
   };
   readonly requests: Pick<Requests, "flush">;
 }
@@ -63,12 +62,14 @@ export class LeaderTransfer {
   readonly #pendingTransfers = new Set<PendingTransfer>();
   /** The countdown that delays the shutdown after a successful transfer. */
   #linger: { ticks: number; readonly done: () => void } | null = null;
-  /**
-   * The voters already asked to take over from this leader because its disk stalled. The last one has until
-   * `#attemptDeadlineMs` to do so.
-   */
-  readonly #attemptedTargets = new Set<bigint>();
-  #attemptDeadlineMs = Number.NEGATIVE_INFINITY;
+  /** A shutdown that waits for the peers' health reports. */
+  #shutdown: { ticks: number; readonly done: (error: EtcdError | null) => void } | null = null;
+  #health: Pick<Leadership, "ailment" | "blockingFollowers"> = { ailment: null, blockingFollowers: [] };
+  #stalledMs = 0;
+  /** See `Candidate.wasAsked`. */
+  readonly #asked = new Set<bigint>();
+  /** See `Leadership.lastTriedAgo`. */
+  #triedMs = Number.NEGATIVE_INFINITY;
   /** The commit index at the last tick. */
   #commitIndex = 0;
   #isCommitting = true;
@@ -104,12 +105,14 @@ export class LeaderTransfer {
     return raft.leader === localId && view.voters.length > 1 ? timeoutMs : 0;
   }
 
-  /**
-   * Hands leadership to the healthy voter with the highest priority, or else to the one whose connection is the oldest.
-   * Calls `done` once the shutdown may continue.
-   */
+  /** Whether this leader is about to need a successor, so that the peers' health must be known. */
+  get needsSurvey(): boolean {
+    return this.#isLeader && (this.#shutdown !== null || this.#options.view.local?.replacedBy !== undefined);
+  }
+
+  /** Hands leadership to a peer, and calls `done` once the shutdown may continue. */
   transferBeforeShutdown(done: (error: EtcdError | null) => void): void {
-    const { bids, localId, logger, network, nowMs, raft, timeoutMs, view } = this.#options;
+    const { localId, logger, raft, survey } = this.#options;
     if (this.shutdownTransferMsMax === 0) {
       logger.info(
         raft.leader === localId
@@ -119,28 +122,25 @@ export class LeaderTransfer {
       );
       return done(null);
     }
-    const candidates = view.voters
-      .map((voter) => ({ ...voter, sinceMs: network.activeSince(voter.id) }))
-      .filter(({ id, sinceMs }) => id !== localId && sinceMs !== null)
-      .sort((a, b) => bids.priorityOf(b.id) - bids.priorityOf(a.id) || a.sinceMs! - b.sinceMs!);
-    if (candidates.length === 0) return done(new ErrUnhealthy());
-    const deadlineMs = nowMs() + timeoutMs;
-    this.#chooseSuccessor(candidates, (successor) => {
-      if (raft.leader !== localId) return done(null);
-      this.#startTransfer(successor, deadlineMs, (error) => {
-        if (error === null) this.#linger = { ticks: lingerTicks, done: () => done(null) };
-        else done(error);
-      });
-    });
+    this.#shutdown = { ticks: surveyTicksMax, done };
+    survey.poll();
+    this.#continueShutdown();
   }
 
-  /** Chooses the first candidate, unless it is first because of a bid and has become sick since. */
-  #chooseSuccessor([first, ...others]: readonly Member[], done: (id: bigint) => void): void {
-    const { bids, network } = this.#options;
-    if (others.length === 0 || bids.priorityOf(first!.id) === 0) return done(first!.id);
-    network.sendRequest(first!, { topic: "health" }, (response) => {
-      if (response !== null && "value" in response && response.value === "healthy") done(first!.id);
-      else this.#chooseSuccessor(others, done);
+  #continueShutdown(): void {
+    if (this.#shutdown === null) return;
+    const { nowMs, timeoutMs } = this.#options;
+    const { ticks, done } = this.#shutdown;
+    const seen = { ...this.#observe(), isShuttingDown: true };
+    const connected = seen.candidates.filter(({ connectedSinceMs }) => connectedSinceMs !== null);
+    if (ticks > 0 && connected.length > 1 && connected.some(({ fitness }) => fitness === "unknown")) return;
+    this.#shutdown = null;
+    if (!this.#isLeader) return done(null);
+    const decision = decideLeadership(seen);
+    if (decision.action !== "transfer") return done(new ErrUnhealthy());
+    this.#startTransfer(decision.to, nowMs() + timeoutMs, (error) => {
+      if (error === null) this.#linger = { ticks: lingerTicks, done: () => done(null) };
+      else done(error);
     });
   }
 
@@ -183,10 +183,25 @@ export class LeaderTransfer {
       this.#pendingTransfers.delete(move);
       move.done(new ErrTimeoutLeaderTransfer());
     }
-    if (this.#options.raft.leader !== this.#options.localId || !this.isStalled(stalledMs))
-      this.#attemptedTargets.clear();
-    else if (now >= this.#attemptDeadlineMs || this.#attemptedTargets.size === 0)
-      this.#transferAfterStall(now, stalledMs);
+    this.#stalledMs = stalledMs;
+    if (this.#shutdown !== null) this.#shutdown.ticks--;
+    this.#continueShutdown();
+  }
+
+  /** Applies the policy. Must be called after each tick with the member's health, and when the voters have changed. */
+  review(health = this.#health): void {
+    const mustGo = this.#isLeader && (this.#isDemoted || this.isStalled(this.#stalledMs));
+    this.#health = health;
+    if (!mustGo && this.#asked.size > 0) this.#asked.clear();
+    if (mustGo || (this.#isLeader && (health.ailment !== null || health.blockingFollowers.length > 0)))
+      this.#act(decideLeadership(this.#observe()));
+  }
+
+  /** Applies the policy after the bid of member `id` has been accepted. Returns whether leadership moves to it. */
+  bidAccepted(id: bigint): boolean {
+    const decision = decideLeadership({ ...this.#observe(), acceptedBidder: id });
+    this.#act(decision);
+    return decision.action === "transfer" && decision.to === id;
   }
 
   /** Returns whether `stalledMs` without a completed WAL write means that the disk is stalled. */
@@ -206,26 +221,74 @@ export class LeaderTransfer {
     move.done(null);
   }
 
-  #transferAfterStall(now: number, stalledMs: number): void {
-    const { electionMs, raft, localId, logger, requests } = this.#options;
-    const voters = raft.node.progress().filter(({ isLearner }) => !isLearner);
-    const ownMatch = voters.find(({ id }) => id === localId)?.match ?? 0;
-    const active = voters.filter(({ match, isActive }) => isActive && match > ownMatch);
-    if (!this.#isCommitting || active.length < quorumOf(voters.length)) return;
-    const logFields = { "local-member-id": memberIdText(localId), stalled: `${Math.round(stalledMs)}ms` };
-    const successor = active
-      .filter(({ id }) => !this.#attemptedTargets.has(id))
-      .reduce<MemberProgress | null>((best, each) => (best === null || each.match > best.match ? each : best), null);
-    if (successor === null) {
-      logger.warn("WAL fsync stalled and no peer took over leadership; stepping down", logFields);
-      this.#attemptedTargets.clear();
-      raft.node.stepDown();
-      requests.flush();
-      return;
-    }
-    logger.warn("WAL fsync stalled; transferring leadership", { ...logFields, to: memberIdText(successor.id) });
-    this.#attemptedTargets.add(successor.id);
-    this.#attemptDeadlineMs = now + electionMs;
-    this.#transfer(successor.id);
+  get #isLeader(): boolean {
+    return this.#options.raft.leader === this.#options.localId;
   }
+
+  get #isDemoted(): boolean {
+    const { local } = this.#options.view;
+    return local?.isLearner === true && local.replacedBy !== undefined;
+  }
+
+  #observe(): Leadership {
+    const { localId, raft, bids, network, survey, nowMs } = this.#options;
+    const periodMs = withdrawalPeriodMs({ electionTimeout: this.#options.electionMs });
+    const members = raft.node.progress();
+    const candidates = members
+      .filter(({ id, isLearner }) => id !== localId && !isLearner)
+      .map(({ id, match, isActive }) => ({
+        id,
+        match,
+        isActive,
+        fitness: fitnessOf(survey.statusOf(id), nowMs() - periodMs),
+        priority: bids.priorityOf(id),
+        connectedSinceMs: network.activeSince(id),
+        wasAsked: this.#asked.has(id),
+      }));
+    return {
+      isDemoted: this.#isDemoted,
+      isShuttingDown: false,
+      isWalHung: this.isStalled(this.#stalledMs),
+      ailment: this.#health.ailment,
+      blockingFollowers: this.#health.blockingFollowers,
+      acceptedBidder: null,
+      match: members.find(({ id }) => id === localId)?.match ?? 0,
+      isCommitting: this.#isCommitting,
+      isTransferring: raft.node.transferee !== none,
+      lastTriedAgo: (nowMs() - this.#triedMs) / periodMs,
+      candidates,
+    };
+  }
+
+  #act(decision: LeadershipDecision): void {
+    if (decision.action === "stay") return;
+    const { localId, logger, raft, requests, nowMs } = this.#options;
+    if (decision.action === "abdicate") {
+      const fields = { "full-member-ids": this.#health.blockingFollowers.map(memberIdText) };
+      logger.warn("giving up leadership, to discard the writes for which no quorum has disk space", fields);
+      raft.node.abdicate(decision.to);
+      return requests.flush();
+    }
+    const { motive } = decision;
+    const stall = { "local-member-id": memberIdText(localId), stalled: `${Math.round(this.#stalledMs)}ms` };
+    if (decision.action === "stepDown") {
+      if (motive === "wal-hung")
+        logger.warn("WAL fsync stalled and no peer took over leadership; stepping down", stall);
+      raft.node.stepDown();
+      return requests.flush();
+    }
+    const to = memberIdText(decision.to);
+    if (motive === "wal-hung") logger.warn("WAL fsync stalled; transferring leadership", { ...stall, to });
+    if (motive === "ailment") {
+      logger.warn("transferring leadership to a healthier member", { reason: this.#health.ailment?.reason, to });
+      this.#triedMs = nowMs();
+    } else this.#asked.add(decision.to);
+    this.#transfer(decision.to);
+  }
+}
+
+/** A peer counts as working only if it has proved that after `sinceMs`. */
+function fitnessOf({ health, workingMs }: PeerStatus, sinceMs: number): Fitness {
+  if (health === "healthy" || health === "slow") return workingMs > sinceMs ? health : "unknown";
+  return health === "withdrawn" || health === "full" || health === "stalled" ? "unfit" : "unknown";
 }

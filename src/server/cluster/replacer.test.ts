@@ -27,8 +27,6 @@ function harness(members: readonly Member[], batches: readonly EntryBatch[] = []
     transferee: 0n,
     progress: () => progress,
     propose: ({ types }: EntryBatch) => calls.push(`propose type ${types[0]}`),
-    transferLeadership: (to: bigint) => calls.push(`transfer to ${to}`),
-    stepDown: () => calls.push("step down"),
   };
   const raft = { node, isLeader: true, commitIndex: 100, cutUpTo: (index: number) => calls.push(`cut ${index}`) };
   const downgrade = { enabled: false, targetVersion: "" };
@@ -76,19 +74,6 @@ test("promotes the demoted member again if its successor has been removed", (t) 
   replacer.tick();
   const { type, nodeId } = decodeRaftConfChange(propose.mock.calls[0]!.arguments[0].bytes);
   assert.deepEqual([type, nodeId], [ConfChangeType.AddNode, 2n]);
-});
-
-test("a demoted leader hands over to the responsive voter with the longest Raft log, or else steps down", () => {
-  const { replacer, calls, progress } = harness([
-    member(1n, { replacedBy: 4n, isLearner: true }),
-    member(2n),
-    member(3n),
-    member(4n),
-  ]);
-  progress[3]!.isActive = false;
-  replacer.jointChangeApplied(100);
-  replacer.tick();
-  assert.deepEqual(calls, ["require true", "transfer to 3", "step down"]);
 });
 
 test("after a restart, requires support until the Raft log starts after the last ConfChangeV2", () => {

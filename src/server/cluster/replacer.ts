@@ -46,13 +46,7 @@ export class Replacer {
 
   /** Called when the ConfChangeV2 at `index` has been applied. */
   jointChangeApplied(index: number): void {
-    const { raft, requests, view } = this.#options;
     this.#jointIndex = index;
-    if (!raft.isLeader || view.local?.isLearner !== true) return;
-    const voters = raft.node.progress().filter(({ isLearner, isActive }) => !isLearner && isActive);
-    const [successor] = voters.toSorted((a, b) => b.match - a.match);
-    if (successor !== undefined) raft.node.transferLeadership(successor.id);
-    requests.flush();
   }
 
   /** Updates which peers the transport accepts. */
@@ -68,12 +62,11 @@ export class Replacer {
   tick(): void {
     if (!this.#isSupportRequired) return;
     this.membersChanged();
-    const { raft, requests, view } = this.#options;
+    const { requests, view } = this.#options;
     const { replacement } = view;
-    if (replacement === null || !this.#mayPropose) return;
-    // A leader that is demoted accepts no proposals, and its attempt to hand over has failed.
-    if (view.local?.isLearner === true) raft.node.stepDown();
-    else if (replacement.stage === "demoted") this.#conclude(replacement);
+    // A leader that is demoted accepts no proposals. Its successor continues.
+    if (replacement === null || !this.#mayPropose || view.local?.isLearner === true) return;
+    if (replacement.stage === "demoted") this.#conclude(replacement);
     else if (replacement.stage === "catchingUp") this.#swapIfReady(replacement);
     requests.flush();
   }

@@ -37,7 +37,6 @@ import { RequestIdGenerator } from "../requests/request-id.js";
 import { Requests, requestTimeoutMs } from "../requests/requests.js";
 import { Waiters } from "../requests/waiters.js";
 import { AutoCompaction } from "../maintenance/auto-compaction.js";
-import { PeerSurvey } from "../withdrawal/peer-survey.js";
 import { Symptoms } from "../withdrawal/symptoms.js";
 import { Withdrawal } from "../withdrawal/withdrawal.js";
 import type { MemberCounters, MemberState, MemberDependencies } from "./member-dependencies.js";
@@ -112,7 +111,7 @@ export class MemberCore implements RaftListener {
     this.#firstElection = new FirstElection(dependencies);
     this.requests = requests;
     this.cluster = new Cluster({ ...parts, pauses, ids }, { ...ready, joined }, log.batches);
-    const { barriers, bids, leaderCalls, transfer, view } = this.cluster;
+    const { barriers, bids, leaderCalls, survey, transfer, view } = this.cluster;
     this.tenants = new TenantSettings({ ...parts, view }, ready.tenants);
     const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;
     const checkpointIntervalMs = hasFeature(config, "LeaseCheckpoint") ? checkpointMs : Infinity;
@@ -122,20 +121,18 @@ export class MemberCore implements RaftListener {
     this.peerLeases = new PeerLeases({ leases: this.leases, raft, requests });
     this.#publisher = new Publisher(parts, ready.clusterVersion);
     const symptoms = new Symptoms({ ...parts, view, barriers });
-    const survey = new PeerSurvey({ ...parts, view });
     const withdrawal = new Withdrawal({
       ...parts,
       symptoms,
       survey,
       view,
-      bids,
       transfer,
       barriers,
       publisher: this.#publisher,
     });
     this.symptoms = symptoms;
     this.withdrawal = withdrawal;
-    this.priority = new LeaderPriority({ ...parts, node: raft.node, view, bids });
+    this.priority = new LeaderPriority({ ...parts, node: raft.node, view, bids, transfer });
     this.space = new SpaceGuard(
       { ...parts, view, withdrawal, symptoms },
       this.#publisher,
@@ -359,6 +356,7 @@ export class MemberCore implements RaftListener {
     this.symptoms.tick();
     if (cluster.view.isServingLearner) this.#forgetSilentLeader();
     if (!this.#isQuarantined) this.withdrawal.tick();
+    cluster.transfer.review(this.withdrawal);
     this.priority.tick(this.withdrawal.isFitToLead && this.#publisher.isPublished && !this.#isDiverged);
     space.tick();
     this.#orphanedAlarms.check(now);

@@ -35,9 +35,10 @@ class Members {
     const nowMs = (): number => this.now;
     const voters = ids.map((id) => ({ id, name: "", peerURLs: [], clientURLs: [], isLearner: false }));
     const stream = { match: 5, next: 6, mode: "pipelining", isLearner: false, isActive: true } as const;
-    const transferLeadership = (to: bigint): void => {
+    const bidAccepted = (to: bigint): boolean => {
       this.transfers.push([Math.floor(this.now / 1000), to]);
       if (!this.transfersFail) this.elect(to, true);
+      return true;
     };
     const progress = (): MemberProgress[] => ids.map((id) => ({ id, ...stream, ...this.progress }));
     this.all = ids.map((id, i) => {
@@ -45,11 +46,11 @@ class Members {
       return new LeaderPriority({
         config: { leaderPriority: priorities[i]!, electionTimeout: 1000, heartbeatInterval: 100 },
         // The members share the rest of their Raft state.
-        node: Object.assign(Object.create(this.raft) as typeof this.raft, { id, progress, transferLeadership }),
+        node: Object.assign(Object.create(this.raft) as typeof this.raft, { id, progress }),
         view: { voters },
         bids: new Bids({ electionMs: 1000, nowMs }),
         network: this.network,
-        requests: { flush: () => {} },
+        transfer: { bidAccepted },
         logger: silentLogger,
         nowMs,
       });

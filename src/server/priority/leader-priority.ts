@@ -11,7 +11,7 @@ import type { Config } from "../../platform/config/index.js";
 import { none, type RaftNode } from "../../raft/index.js";
 import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
-import type { Requests } from "../requests/requests.js";
+import type { LeaderTransfer } from "../cluster/leader-transfer.js";
 import type { Bids } from "./bids.js";
 import { mayBid, timeouts, verdictOn } from "./priority-policy.js";
 
@@ -19,12 +19,12 @@ interface LeaderPriorityOptions {
   readonly config: Pick<Config, "leaderPriority" | "electionTimeout" | "heartbeatInterval">;
   readonly node: Pick<
     RaftNode,
-    "id" | "leader" | "term" | "commitIndex" | "transferee" | "hasPendingConfChange" | "progress" | "transferLeadership"
+    "id" | "leader" | "term" | "commitIndex" | "transferee" | "hasPendingConfChange" | "progress"
   >;
   readonly view: Pick<ClusterView, "voters">;
   readonly bids: Bids;
   readonly network: Pick<PeerNetwork, "sendRequest" | "activeSince">;
-  readonly requests: Pick<Requests, "flush">;
+  readonly transfer: Pick<LeaderTransfer, "bidAccepted">;
   readonly logger: Logger;
   readonly nowMs: () => number;
 }
@@ -127,8 +127,7 @@ export class LeaderPriority {
       if (node.leader !== node.id) return done(null);
       const isHealthy = response !== null && "value" in response && response.value === "healthy";
       const verdict = isHealthy ? this.#verdictOn(id, commitIndex) : "not-ready";
-      if (verdict === "accepted") this.#handOver(id, priority);
-      respond(verdict);
+      respond(verdict === "accepted" ? this.#handOver(id, priority) : verdict);
     });
   }
 
@@ -152,8 +151,9 @@ export class LeaderPriority {
     });
   }
 
-  #handOver(id: bigint, priority: number): void {
-    const { config, node, requests, logger, nowMs } = this.#options;
+  #handOver(id: bigint, priority: number): BidVerdict {
+    const { config, transfer, logger, nowMs } = this.#options;
+    if (!transfer.bidAccepted(id)) return "busy";
     const recent = this.#attemptsMs.filter((atMs) => this.#ageOf(atMs) < timeouts.attemptMemory);
     this.#attemptsMs = [...recent, nowMs()];
     logger.info("transferring leadership to a member with a higher priority", {
@@ -162,8 +162,7 @@ export class LeaderPriority {
       "local-priority": config.leaderPriority,
       "recent-attempts": recent.length,
     });
-    node.transferLeadership(id);
-    requests.flush();
+    return "accepted";
   }
 
   /** Returns the time since `timeMs` in election timeouts. */

@@ -5,6 +5,7 @@ import { SeededPrng, silentLogger } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
 import { ErrTimeout } from "../../proto/errors/index.js";
 import { FakePeers } from "../cluster/fake-peers.test-support.js";
+import { LeaderTransfer } from "../cluster/leader-transfer.js";
 import type { Condition } from "./health.js";
 import { PeerSurvey } from "./peer-survey.js";
 import { Withdrawal } from "./withdrawal.js";
@@ -33,6 +34,7 @@ class Members {
   leader = 0;
   readonly symptoms;
   readonly transfer = { isCommitting: true };
+  readonly #transfers: LeaderTransfer[] = [];
   readonly all: Withdrawal[];
   /** Pairs of members that cannot reach each other, such as "02". */
   readonly cuts = new Set<string>();
@@ -51,6 +53,7 @@ class Members {
     const nowMs = (): number => this.now;
     const leader = (): number => this.leader;
     const node = {
+      transferee: 0n,
       progress: () => voters.map(({ id }) => ({ id, match: 1 })),
       log: { lastIndex: 2 },
       abdicate: (id: bigint) => (this.leader = Number(id)),
@@ -63,22 +66,44 @@ class Members {
         isServingLearner: self.isLearner && config.serveAsLearner,
         others: voters.filter((each) => each !== self),
       };
+      const survey = new PeerSurvey({ view, network: this.#networkOf(i), nowMs });
+      const isCommitting = (): boolean => this.transfer.isCommitting;
+      const raft = {
+        // The cast is safe because no other part of the node is used.
+        node: node as never,
+        commitIndex: 0,
+        get lastIndex() {
+          return isCommitting() ? 0 : 1;
+        },
+        get leader() {
+          return BigInt(leader());
+        },
+        get isLeader() {
+          return leader() === i;
+        },
+      };
+      const transfer = new LeaderTransfer({
+        localId: self.id,
+        view: { ...view, members: new Map(), local: self },
+        bids: { priorityOf: (id) => this.priorities.get(id) ?? 0 },
+        network: { activeSince: () => 0 },
+        survey,
+        electionMs: config.electionTimeout,
+        timeoutMs: 0,
+        nowMs,
+        logger: silentLogger,
+        raft,
+        requests: { flush: () => {} },
+      });
+      this.#transfers.push(transfer);
       return new Withdrawal({
         config,
         view,
-        bids: { priorityOf: (id) => this.priorities.get(id) ?? 0 },
         nowMs,
         symptoms: this.symptoms[i]!,
-        transfer: this.transfer,
-        survey: new PeerSurvey({ view, network: this.#networkOf(i), nowMs }),
-        // The casts are safe because no other part of these is used.
-        raft: {
-          node: node as never,
-          get isLeader() {
-            return leader() === i;
-          },
-        },
-        requests: { flush: () => {} },
+        transfer,
+        survey,
+        raft,
         barriers: { linearizable: (done) => done(this.#canRead(i) ? null : new ErrTimeout()) },
         publisher: { isPublished: true },
         logger: silentLogger,
@@ -109,7 +134,11 @@ class Members {
   /** Advances the time, and returns each member's reason. */
   after(seconds: number): (string | null)[] {
     for (const end = this.now + 1000 * seconds; this.now < end; this.now += 100)
-      for (const each of this.all) each.tick();
+      for (const [i, each] of this.all.entries()) {
+        this.#transfers[i]!.tick(0);
+        each.tick();
+        this.#transfers[i]!.review(each);
+      }
     return this.all.map(({ reason }) => reason);
   }
 }

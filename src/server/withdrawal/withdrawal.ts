@@ -1,5 +1,5 @@
 /**
- * Applies the policy of health.ts: gathers its observations, publishes the resulting state, and hands over leadership.
+ * Applies the policy of health.ts: gathers its observations, and publishes the resulting state.
  * api/ acts on the state. A member votes and replicates in every state, so a wrong one never costs the quorum.
  *
  * Thread: main.
@@ -12,10 +12,9 @@ import { AlarmType } from "../../proto/index.js";
 import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { LeaderTransfer } from "../cluster/leader-transfer.js";
-import type { Bids } from "../priority/bids.js";
+import type { Ailment } from "../cluster/leadership-policy.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
-import type { Requests } from "../requests/requests.js";
 import { hasWithdrawn, nextHealth, type Condition, type Health, type Observations } from "./health.js";
 import type { PeerStatus, PeerSurvey } from "./peer-survey.js";
 import { withdrawalPeriodMs, type Symptoms } from "./symptoms.js";
@@ -31,10 +30,6 @@ const periods = {
   evidence: 2.5,
   /** A member with recent storage trouble reports itself as slow, so that equally slow members do not take turns. */
   recovery: 3,
-  /** Minimum time between two leadership transfers. Writes wait during a transfer, and a failed one takes a period. */
-  transfer: 2,
-  /** The same for a disk that is only slow. */
-  slowTransfer: 30,
   drain: 4,
   /** A leader that has committed nothing for this long stops waiting for its full followers. */
   blocked: 2,
@@ -47,10 +42,8 @@ interface WithdrawalOptions {
   readonly symptoms: Pick<Symptoms, "condition" | "isWalSlow">;
   readonly survey: PeerSurvey;
   readonly view: Pick<ClusterView, "voters" | "isServingLearner">;
-  readonly bids: Pick<Bids, "priorityOf">;
-  readonly transfer: Pick<LeaderTransfer, "isCommitting">;
+  readonly transfer: Pick<LeaderTransfer, "isCommitting" | "needsSurvey">;
   readonly raft: Pick<RaftLoop, "isLeader" | "node">;
-  readonly requests: Pick<Requests, "flush">;
   readonly barriers: Pick<Barriers, "linearizable">;
   readonly publisher: { readonly isPublished: boolean };
   readonly alarmBoard?: Pick<AlarmBoard, "read"> | undefined;
@@ -74,7 +67,6 @@ export class Withdrawal {
   #slowMs = -Infinity;
   /** When the member last had no contact with a leader. */
   #cutOffMs = -Infinity;
-  #transferMs = -Infinity;
   /** Since when this member has been a leader that commits none of its entries, or Infinity. */
   #blockedMs = Infinity;
   #blockedReportMs = -Infinity;
@@ -97,6 +89,13 @@ export class Withdrawal {
   get reason(): string | null {
     const health = this.#health;
     return health.state === "serving" || health.state === "degraded" ? null : health.reason;
+  }
+
+  /** Why another member should lead, or null if there is no reason. */
+  get ailment(): Ailment | null {
+    const { storage, laggingFor } = this.#options.symptoms.condition;
+    const reason = this.#isDrained ? "drained" : (storage ?? (laggingFor >= 1 ? "lagging" : null));
+    return reason === null ? null : { reason, hasWithdrawn: hasWithdrawn(this.#health) };
   }
 
   /** Whether the member is in service, is not being drained, and has not recently been slow or cut off. */
@@ -154,17 +153,16 @@ export class Withdrawal {
     const { symptoms, raft, transfer, nowMs } = this.#options;
     const { condition } = symptoms;
     const isBehind = condition.laggingFor >= periods.suspicion || condition.storage !== null;
-    const isDraining = this.#drain !== null || (this.#isDrained && raft.isLeader);
+    const isLeaving = this.#drain !== null || (this.#isDrained && raft.isLeader) || transfer.needsSurvey;
     if (condition.cutOffFor >= periods.suspicion) this.#cutOffMs = nowMs();
     if (isBehind || symptoms.isWalSlow) this.#slowMs = nowMs();
     this.#blockedMs = raft.isLeader && !transfer.isCommitting ? Math.min(this.#blockedMs, nowMs()) : Infinity;
-    if (isBehind || isDraining || this.#mayPeersBeFull || condition.cutOffFor >= periods.suspicion) this.#poll();
+    if (isBehind || isLeaving || this.#mayPeersBeFull || condition.cutOffFor >= periods.suspicion) this.#poll();
     else if (this.#surveyMs !== Infinity) this.#endSurvey();
     this.#arePeersFull = this.#surveyMs !== Infinity && this.#hasFullPeerInEveryQuorum;
     if (this.#drain !== null) this.#continueDrain(this.#drain.startMs, condition);
     this.#update(condition);
-    if (!this.#isWithin(periods.blocked, this.#blockedMs)) this.#checkFullFollowers();
-    if (raft.isLeader) this.#handOverIfSick(condition);
+    if (raft.isLeader) this.#reportBlockingFollowers();
   }
 
   get #mayPeersBeFull(): boolean {
@@ -258,49 +256,28 @@ export class Withdrawal {
     for (const done of waiters) done(error);
   }
 
-  /**
-   * Handles entries that full followers do not store, and that hold up the alarm, deletes and compactions. Only a leader
-   * that lacks those entries can discard them, and only a quorum that lacks them can elect one.
-   */
-  #checkFullFollowers(): void {
-    const { raft, survey, requests, logger, nowMs } = this.#options;
-    const { node } = raft;
-    const full = node
-      .progress()
-      .filter(({ id, match }) => survey.statusOf(id).health === "full" && match < node.log.lastIndex)
-      .toSorted((a, b) => b.match - a.match);
-    const fields = { "full-member-ids": full.map(({ id }) => memberIdText(id)) };
-    if (full.length >= this.#quorum) {
-      logger.warn("giving up leadership, to discard the writes for which no quorum has disk space", fields);
-      node.abdicate(full[0]!.id);
-      requests.flush();
-    } else if (full.length > 0 && !this.#isWithin(periods.blockedReport, this.#blockedReportMs)) {
-      this.#blockedReportMs = nowMs();
-      logger.error("cannot commit writes until a full member has disk space, or a missing one returns", fields);
-    }
+  /** If this leader has committed nothing for some time, the followers that have no space for its entries. */
+  get blockingFollowers(): readonly bigint[] {
+    if (this.#isWithin(periods.blocked, this.#blockedMs)) return [];
+    const { survey, raft } = this.#options;
+    const behind = raft.node.progress().filter(({ match }) => match < raft.node.log.lastIndex);
+    return behind.map(({ id }) => id).filter((id) => survey.statusOf(id).health === "full");
   }
 
-  /** Transfers leadership to the eligible voter with the highest priority, and then with the longest log. */
-  #handOverIfSick({ storage, laggingFor }: Condition): void {
-    const { bids, raft, survey, transfer, requests, logger, nowMs } = this.#options;
-    const reason = this.#isDrained ? "drained" : (storage ?? (laggingFor >= 1 ? "lagging" : null));
-    if (reason === null) return;
-    if (this.#isWithin(reason === "slow-disk" ? periods.slowTransfer : periods.transfer, this.#transferMs)) return;
-    // This member could not make its vote for the successor durable, so a quorum of the others must be able to.
-    const working = survey.voters.filter((peer) => this.#isWorking(peer));
-    if (storage === "wal-stalled" && (working.length < this.#quorum || !transfer.isCommitting)) return;
-    const acceptsSlow = reason === "drained" || reason === "disk-full" || hasWithdrawn(this.#health);
-    const isEligible = (peer: PeerStatus): boolean =>
-      this.#isWorking(peer) && (acceptsSlow || peer.health === "healthy");
-    const peers = raft.node
-      .progress()
-      .toSorted((a, b) => bids.priorityOf(b.id) - bids.priorityOf(a.id) || b.match - a.match);
-    const successor = peers.find(({ id }) => isEligible(survey.statusOf(id)));
-    if (successor === undefined) return;
-    this.#transferMs = nowMs();
-    logger.warn("transferring leadership to a healthier member", { reason, to: memberIdText(successor.id) });
-    raft.node.transferLeadership(successor.id);
-    requests.flush();
+  /** Reports full followers that are too few to elect one of themselves. */
+  #reportBlockingFollowers(): void {
+    const { logger, nowMs } = this.#options;
+    const full = this.blockingFollowers;
+    if (
+      full.length === 0 ||
+      full.length >= this.#quorum ||
+      this.#isWithin(periods.blockedReport, this.#blockedReportMs)
+    )
+      return;
+    this.#blockedReportMs = nowMs();
+    logger.error("cannot commit writes until a full member has disk space, or a missing one returns", {
+      "full-member-ids": full.map(memberIdText),
+    });
   }
 }
 
