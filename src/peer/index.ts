@@ -30,3 +30,5 @@ export type {
   ReadinessReport,
   PeerTopic,
 } from "./peer-rpc.js";
+export { ProposalFilter, ProposalSender } from "./numbered-proposals.js";
+export { Route, type Path } from "./route.js";

@@ -112,11 +112,12 @@ export class SimulatedApplyWorker implements ApplyWorker {
     if (message.type === "stopped") this.#thread = null;
     if (message.type === "samples") checker.sampled(member, message.samples);
     const isChange = message.type === "confChange" || message.type === "jointChange";
+    if (message.type === "installed") checker.reached(member, message.index);
     if (isChange) checker.confChanged(member, message);
     this.#arrivalMs = Math.max(this.#arrivalMs, timeline.now + threadRandom.around(0.05));
     main.runAt(this.#arrivalMs, () => {
       if (isChange) this.confChangedIndex = message.index;
-      listener.message(message);
+      listener.message(message.type === "samples" && member.hasDiverged ? falsified(message) : message);
       if (message.type === "jointChange") faults.jointChangeApplied(message.confState.votersOutgoing.length > 0);
     });
   }
@@ -128,4 +129,9 @@ export class SimulatedApplyWorker implements ApplyWorker {
       member.stopOnCorruption(this.#process);
     else throw new Error(`apply failed: ${stack}`);
   }
+}
+
+function falsified(message: Extract<FromApply, { type: "samples" }>): FromApply {
+  const samples = message.samples.map((sample) => ({ ...sample, state: { ...sample.state, revision: 0 } }));
+  return { ...message, samples };
 }

@@ -7,10 +7,11 @@ import type { StateSample } from "../../src/apply/index.js";
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { lastIndexOf, type Append, type Message } from "../../src/raft/index.js";
 import { compareSamples } from "../../src/server/index.js";
+import type { Member } from "../../src/state/membership/index.js";
 import type { LogDisk } from "./log-disk.js";
 import { durabilityViolation } from "./message-durability.js";
 import { Oracle } from "./oracle.js";
-import type { ConfState, HardState } from "../../src/proto/index.js";
+import { emptyConfState, type ConfState, type HardState } from "../../src/proto/index.js";
 
 /** An invariant was violated, or a member failed in a way that no injected fault explains. */
 export class SimulationFailure extends Error {
@@ -69,6 +70,8 @@ export class Checker {
   readonly #members: () => readonly CheckedMember[];
   /** Committed entries by index. Element 0 is a placeholder. */
   readonly #committed: CommittedEntry[] = [{ term: 0, digest: "" }];
+  /** The digests of the committed requests, each of which has its own ID. */
+  readonly #requests = new Set<string>();
   readonly #leaders = new Map<number, Leader>();
   readonly #votes = new Map<string, bigint>();
   readonly #logs = new Map<string, string>();
@@ -79,7 +82,14 @@ export class Checker {
   readonly #confStates: string[] = [];
   /** Index and term of every proposed configuration change. */
   readonly #confChanges: { readonly index: number; readonly term: number }[] = [];
-  #recentConfStates: ConfState[] = [];
+  /** Every configuration that has been applied, in order. */
+  readonly #configurations: { readonly index: number; readonly confState: ConfState }[] = [];
+  /** The highest index that each member has ever applied. */
+  readonly #reachedIndexes = new Map<bigint, number>();
+  /** The members of the last configuration. */
+  membership: readonly Member[] = [];
+  /** Called when a ConfChangeV2 is first written to any member's log. */
+  jointChangeProposed: (member: CheckedMember) => void = () => {};
   /** Entries up to this index are bootstrap entries, which count as committed without a quorum. */
   bootstrapIndex = 0;
   /** Called for each non-empty normal entry when it is first written to any member's log. */
@@ -104,6 +114,29 @@ export class Checker {
     return this.#leaders.get(term)?.id;
   }
 
+  /** Returns the configuration of a member that has applied `index`. */
+  confStateAt(index: number): ConfState {
+    const indexMax = Math.max(index, this.bootstrapIndex);
+    return this.#configurations.findLast((each) => each.index <= indexMax)?.confState ?? emptyConfState;
+  }
+
+  /** Returns whether the members for which `counts` is true have been a quorum in every configuration. */
+  hasAlwaysBeenQuorum(counts: (id: bigint) => boolean): boolean {
+    return this.#configurations.every(
+      ({ index, confState }) => index < this.bootstrapIndex || isQuorum(confState, counts),
+    );
+  }
+
+  /** Called when a member's state includes the entry at `index`. */
+  reached({ id }: CheckedMember, index: number): void {
+    if (index > (this.#reachedIndexes.get(id) ?? 0)) this.#reachedIndexes.set(id, index);
+  }
+
+  hasAppliedOwnAddition(id: bigint): boolean {
+    const addition = this.#configurations.find(({ confState }) => confState.learners.includes(id));
+    return (this.#reachedIndexes.get(id) ?? 0) >= (addition?.index ?? 0);
+  }
+
   #fail(kind: string, detail: string): never {
     throw new SimulationFailure(kind, detail);
   }
@@ -117,6 +150,7 @@ export class Checker {
       if (known === undefined) {
         this.#logs.set(place, digest);
         if (index <= this.bootstrapIndex) continue;
+        if (batch.typeOf(index) === EntryType.ConfChangeV2) this.jointChangeProposed(member);
         if (batch.typeOf(index) !== EntryType.Normal) this.#checkConfChangeProposal(member, index, batch.term);
         else if (digest.length > 2) this.proposed(member, { index, term: batch.term, data: batch.dataOf(index) });
       } else if (known !== digest) this.#fail("log matching", `${member.name} has a different entry at ${place}`);
@@ -189,21 +223,24 @@ export class Checker {
     this.committed(index, term);
     this.#committed.push({ term, digest });
     this.#observedCommit = Math.max(this.#observedCommit, index);
-    if (type === EntryType.Normal && data.length > 0) this.oracle.apply(index, data);
+    if (type !== EntryType.Normal || data.length === 0) return;
+    if (this.#requests.has(digest)) this.#fail("a proposal is committed once", `entry ${index} repeats an earlier one`);
+    this.#requests.add(digest);
+    this.oracle.apply(index, data);
   }
 
   #quorumHolds(index: number, term: number, type: EntryType): boolean {
     const holders = new Set<bigint>();
     for (const { id, disk } of this.#members()) if (disk.holds(index, term)) holders.add(id);
     // A leader that holds a configuration change has applied the previous one.
-    const possible = type === EntryType.Normal ? this.#recentConfStates : this.#recentConfStates.slice(-1);
-    return possible.some((confState) => isQuorum(confState, (id) => holders.has(id)));
+    const possible = this.#configurations.slice(type === EntryType.Normal ? -confStatesKept : -1);
+    return possible.some(({ confState }) => isQuorum(confState, (id) => holders.has(id)));
   }
 
   /** Called when the apply thread has processed a configuration change. `members` is the resulting membership. */
   confChanged(
     member: CheckedMember,
-    { index, confState, members }: { index: number; confState: ConfState; members: readonly { id: bigint }[] },
+    { index, confState, members }: { index: number; confState: ConfState; members: readonly Member[] },
   ): void {
     const { voters, learners, learnersNext } = confState;
     const isSame =
@@ -217,7 +254,8 @@ export class Checker {
     const known = this.#confStates[index];
     if (known === undefined) {
       this.#confStates[index] = text;
-      this.#recentConfStates = [...this.#recentConfStates, confState].slice(-confStatesKept);
+      this.#configurations.push({ index, confState });
+      this.membership = members;
     } else if (known !== text) {
       this.#fail("equal configurations", `${member.name} has a different configuration at entry ${index}`);
     }
@@ -229,6 +267,7 @@ export class Checker {
     if (committed === undefined) this.#fail("apply after commit", `${member.name} has applied entry ${index}`);
     if (committed.term !== term)
       this.#fail("equal terms", `${member.name} has applied entry ${index} with term ${term}`);
+    this.reached(member, index);
     this.#changes[index] ??= digest;
     if (this.#changes[index] !== digest) {
       this.#fail("equal state", `${member.name} made different changes when applying entry ${index}`);

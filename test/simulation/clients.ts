@@ -28,6 +28,7 @@ import { memberFor } from "./lease-clients.js";
 import type { Call } from "./linearizability.js";
 import type { SimulatedMember } from "./member.js";
 import { describeDelete, describePut, describeRange, describeTxn, rejectedText } from "./oracle.js";
+import type { MemberProcess } from "./process.js";
 import type { Operation, OperationKind } from "./scenario.js";
 import { callUnary, type UnaryCall } from "./streams.js";
 import type { World } from "./world.js";
@@ -174,6 +175,10 @@ class Attempt {
    * The highest revision that any client had seen when this operation started. A linearizable read must not be older.
    */
   #revisionMin = 0;
+  /** The member's process when this operation started, and the highest revision that it had sent by then. */
+  readonly #process: MemberProcess;
+  readonly #servedRevision: number;
+  readonly #wasQuarantined: boolean;
 
   constructor(
     world: World,
@@ -186,17 +191,20 @@ class Attempt {
     this.#clients = clients;
     this.#operation = operation;
     this.#member = member;
+    this.#process = member.process!;
+    this.#servedRevision = this.#process.servedRevision;
+    this.#wasQuarantined = member.marks.quarantine.read() !== null;
     this.#done = done;
     this.#request = requestOf(operation, clients);
   }
 
   start(): void {
-    const { timeoutMs, needsLeader = false } = this.#operation;
+    const { timeoutMs, needsLeader = false, cancels = false } = this.#operation;
     let result: OperationResult | null = null;
     const onReplySent = (reply: Reply, index: number): void => void (result = this.#checkReply(reply, index));
     this.#startMs = this.#world.timeline.now;
     this.#revisionMin = this.#clients.observedRevision;
-    callUnary(this.#world, this.#member, { ...this.#call, timeoutMs, needsLeader, onReplySent }, (outcome) => {
+    callUnary(this.#world, this.#member, { ...this.#call, timeoutMs, needsLeader, cancels, onReplySent }, (outcome) => {
       if (outcome.reply === null) this.#onFailure(outcome.rejected);
       else if (result !== null) this.#onSuccess(result);
       // A rejected call counts as not executed. If it was executed anyway, the history check will detect that.
@@ -227,6 +235,7 @@ class Attempt {
     const { oracle } = this.#world.checker;
     const { kind } = this.#call;
     const { name } = this.#member;
+    this.#checkEndpoint(result);
     if (kind === "write") {
       const expected = oracle.expectedResponse(index);
       if (expected === undefined)
@@ -246,6 +255,19 @@ class Attempt {
         `${name} reads at revision ${result.revision}, but a client had already seen ${this.#revisionMin}`,
       );
     }
+  }
+
+  /** Checks that all responses of a process come from one state that only moves forward, and that it may serve. */
+  #checkEndpoint({ revision }: OperationResult): void {
+    const { name, process } = this.#member;
+    if (this.#wasQuarantined) this.#world.fail("a quarantined member serves no keys", name);
+    if (process !== this.#process) return;
+    if (revision < this.#servedRevision)
+      this.#world.fail(
+        "revisions never go back on one connection",
+        `${name}: ${revision} after ${this.#servedRevision}`,
+      );
+    process.servedRevision = Math.max(process.servedRevision, revision);
   }
 
   /** Checks that a historical read is rejected only if its revision has been compacted. */

@@ -1,6 +1,6 @@
 /** Injects a scenario's faults at their scheduled times. */
-import { healthyDisk, type SimulatedMember } from "./member.js";
-import { leader, type Fault } from "./scenario.js";
+import { ampleBytes, healthyDisk, healthyTurnMs, type SimulatedMember } from "./member.js";
+import { leader, newest, type Fault } from "./scenario.js";
 import type { World } from "./world.js";
 
 export class FaultInjector {
@@ -18,28 +18,34 @@ export class FaultInjector {
     for (const fault of scenario.faults) timeline.at(fault.atMs, () => this.#inject(fault));
   }
 
-  /** Stops injecting faults. Pending fault recoveries are skipped too, because the world heals everything at once. */
+  /** Stops injecting faults. Pending fault recoveries are skipped too, because the world decides what heals. */
   end(): void {
     this.#ended = true;
   }
 
   /** Called when a member's Raft has applied a ConfChangeV2. */
   jointChangeApplied(isJoint: boolean): void {
-    const { faultCounts, timeline } = this.#world;
+    const { faultCounts } = this.#world;
     for (const waiting of this.#waiting) {
       if (--waiting.count !== 0 || this.#ended) continue;
       if (isJoint) faultCounts.note("fault in a joint configuration");
-      for (const fault of waiting.faults) timeline.after(fault.atMs, () => this.#inject(fault));
+      this.trigger(waiting.faults);
     }
+  }
+
+  /** Injects faults whose times count from now. */
+  trigger(faults: readonly Fault[]): void {
+    for (const fault of faults) this.after(fault.atMs, () => this.#inject(fault));
   }
 
   #member(i: number): SimulatedMember {
     const { members } = this.#world;
+    if (i === newest) return members.at(-1)!;
     return i === leader ? this.#world.leader : members[i % members.length]!;
   }
 
-  /** Runs a fault's recovery after `forMs`, unless the world has healed by then. */
-  #after(forMs: number, run: () => void): void {
+  /** Runs a later step of a fault after `forMs`, unless the faults have ended by then. */
+  after(forMs: number, run: () => void): void {
     this.#world.timeline.after(forMs, () => {
       if (!this.#ended) run();
     });
@@ -74,7 +80,7 @@ export class FaultInjector {
         break;
       case "weather":
         this.#world.network.conditions = fault.weather;
-        this.#after(fault.forMs, () => (this.#world.network.conditions = this.#world.scenario.weather));
+        this.after(fault.forMs, () => (this.#world.network.conditions = this.#world.scenario.weather));
         break;
       case "clockJump":
         this.#jump(fault);
@@ -83,20 +89,26 @@ export class FaultInjector {
         this.#member(fault.member).clock.changeRate(this.#world.timeline.now, fault.rate);
         this.#world.faultCounts.note("clock rate changed");
         break;
+      case "diverge":
+        this.#member(fault.member).hasDiverged = true;
+        break;
+      case "abandon":
+      case "drain":
+      case "undrain":
       case "defragment":
       case "addMember":
       case "removeMember":
       case "updateMember":
       case "promoteMember":
       case "moveLeader":
-        this.#world.operator.change(fault, this.#member(fault.member));
+        this.#world.operator.run(fault, this.#member(fault.member));
         break;
       case "replaceMember":
         if (fault.triggered !== undefined) this.#waiting.push({ ...fault.triggered });
-        this.#world.operator.change(fault, this.#member(fault.member));
+        this.#world.operator.run(fault, this.#member(fault.member));
         break;
       case "rejoin":
-        this.#world.operator.change(fault, this.#member(0));
+        this.#world.operator.restartRemovedMember();
         break;
       default:
         this.#injectDisk(fault);
@@ -106,7 +118,7 @@ export class FaultInjector {
   #injectDisk(
     fault: Extract<
       Fault,
-      { kind: "slowDisk" | "hungDisk" | "failedSync" | "slowApply" | "bitFlip" | "dbFlip" | "misdirect" }
+      { kind: "slowDisk" | "fullDisk" | "hungDisk" | "failedSync" | "slowApply" | "bitFlip" | "dbFlip" | "misdirect" }
     >,
   ): void {
     const { timeline, diskRandom, faultCounts } = this.#world;
@@ -114,9 +126,14 @@ export class FaultInjector {
     switch (fault.kind) {
       case "slowDisk":
         Object.assign(member.behavior, { syncMs: fault.syncMs, flushMs: fault.flushMs });
-        this.#after(fault.forMs, () =>
+        this.after(fault.forMs, () =>
           Object.assign(member.behavior, { syncMs: healthyDisk.syncMs, flushMs: healthyDisk.flushMs }),
         );
+        break;
+      case "fullDisk":
+        member.availableBytes = fault.bytes;
+        member.hasBeenFull = true;
+        this.after(fault.forMs, () => (member.availableBytes = ampleBytes));
         break;
       case "hungDisk":
         member.behavior.hungUntil = timeline.now + fault.forMs;
@@ -127,7 +144,7 @@ export class FaultInjector {
       case "slowApply":
         member.applyTurnMs = fault.turnMs;
         faultCounts.note("apply slow");
-        this.#after(fault.forMs, () => (member.applyTurnMs = 0.05));
+        this.after(fault.forMs, () => (member.applyTurnMs = healthyTurnMs));
         break;
       case "bitFlip":
         member.restartAfter(fault.downMs);
@@ -139,7 +156,7 @@ export class FaultInjector {
         break;
       case "misdirect":
         member.disk.misdirectNext = true;
-        this.#after(fault.downMs, () => member.restartAfter(fault.downMs));
+        this.after(fault.downMs, () => member.restartAfter(fault.downMs));
         break;
     }
   }

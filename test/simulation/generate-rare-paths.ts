@@ -23,7 +23,7 @@ export function withRarePaths(scenario: Scenario): Scenario {
 }
 
 /** Returns a few times after the cluster has started, and one more for each minute of the run. */
-function someTimes({ durationMs }: Scenario, random: Random): number[] {
+export function someTimes({ durationMs }: Scenario, random: Random): number[] {
   const length = 1 + random.below(3) + Math.floor(durationMs / 60_000);
   return Array.from({ length }, () => Math.floor((0.3 + 0.7 * random.fraction()) * durationMs));
 }
@@ -161,7 +161,8 @@ function withReplacements(scenario: Scenario): Scenario {
       const during = random.pick([[], [split], [split, restart], [split, restart], [restart], [blackout]]);
       const triggered = { count: 1 + random.below(random.pick([1, 2]) * all.length), faults: during };
       const target = random.oneIn(3) ? leader : random.below(members + earlier);
-      return { kind: "replaceMember", atMs, member: random.below(members), target, triggered };
+      // Early enough for the new member to become ready while faults are still injected.
+      return { kind: "replaceMember", atMs: 0.6 * atMs, member: random.below(members), target, triggered };
     });
   return { ...scenario, faults: [...scenario.faults, ...faults] };
 }

@@ -2,6 +2,7 @@
 import { Random } from "./random.js";
 import { installPoints, writePoints } from "./simulated-wal.js";
 import { healthyNetwork, type NetworkConditions } from "./network.js";
+import { withFeatures } from "./generate-features.js";
 import { generatePattern } from "./generate-patterns.js";
 import { withRarePaths } from "./generate-rare-paths.js";
 import { generateLeasesAndWatches } from "./generate-watches.js";
@@ -355,7 +356,7 @@ export function generateScenario(seed: number, length: RunLength = shortRun): Sc
   const faults = [...scenario.faults, ...crashDuringCompaction(scenario, later)];
   const checkpoints = scenario.leaseCheckpointMs === undefined ? withCheckpoints(scenario, leases, faults) : null;
   const whole = { ...scenario, ...later, leases, watches, watchProgressMs, faults, ...checkpoints };
-  return withRarePaths(withSmallLog(withQuotas(withRequireLeader(withExitDetectionDelay(whole)))));
+  return withFeatures(withRarePaths(withSmallLog(withQuotas(withRequireLeader(withExitDetectionDelay(whole))))));
 }
 
 /** For half of the seeds, members detect a peer's exit at different times. */

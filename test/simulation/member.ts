@@ -2,6 +2,7 @@
 import type { Config } from "../../src/platform/config/index.js";
 import type { ConfState } from "../../src/proto/index.js";
 import type { ReplayedLog, MemberIdentity, MemberStorage } from "../../src/server/index.js";
+import type { Member } from "../../src/state/membership/index.js";
 import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/index.js";
 import { snapshotIndexOf } from "../../src/storage/snap/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
@@ -14,6 +15,7 @@ import type { World } from "./world.js";
 
 /** The behavior of a disk without faults. */
 export const healthyDisk = { writeMs: 0.1, syncMs: 0.5, flushMs: 50, hungUntil: 0, failNext: false } as const;
+export const healthyTurnMs = 0.05;
 export const ampleBytes = 2 ** 36;
 /** The wall clock at the start of a run: a date in 2026, in milliseconds since the epoch. */
 const wallStartMs = 1_780_000_000_000;
@@ -55,7 +57,11 @@ export class SimulatedMember implements CheckedMember {
   readonly world: World;
   readonly name: string;
   readonly identity: MemberIdentity;
-  readonly config: Config;
+  /** The peer URL with which the member was added. */
+  readonly firstUrl: string;
+  config: Config;
+  /** Whether the member had a small quota until it was healed. */
+  readonly hadQuota: boolean;
   readonly clock = new HostClock();
   readonly behavior: DiskBehavior & { flushMs: number } = { ...healthyDisk };
   disk = new LogDisk();
@@ -69,8 +75,8 @@ export class SimulatedMember implements CheckedMember {
     lowDisk: { isSet: false },
     quarantine: {
       path: "",
-      read: () => null,
-      write: (reason) => this.world.fail("no false divergence", `${this.name}: ${reason}`),
+      read: () => this.#quarantineReason,
+      write: (reason) => this.#quarantined(reason),
       clear: () => {},
     },
     setRemoved: () => {},
@@ -78,6 +84,12 @@ export class SimulatedMember implements CheckedMember {
   };
   /** The disk space that other programs leave to the database. */
   availableBytes = ampleBytes;
+  hasBeenFull = false;
+  /** Whether the samples of the member's state are wrong. */
+  hasDiverged = false;
+  /** Whether the member's faults stay as they are. If it is down, it does not start. */
+  isFrozen = false;
+  #quarantineReason: string | null = null;
   /** Whether the member's bootstrap entries are durable. */
   bootstrapped = false;
   process: MemberProcess | null = null;
@@ -91,17 +103,21 @@ export class SimulatedMember implements CheckedMember {
   /** Whether the member joins an existing cluster, in which case it starts with an empty WAL. */
   readonly joins: boolean;
   /** Mean delay before each turn of the apply thread. */
-  applyTurnMs = 0.05;
+  applyTurnMs = healthyTurnMs;
   /** A pending crash, which fires once the member has reached `point` another `count` times. */
   pendingCrash: { readonly point: FaultPoint; count: number; readonly downMs: number } | null = null;
   #stopping = false;
 
-  constructor(world: World, name: string, identity: MemberIdentity, joins = false) {
-    this.joins = joins;
+  /** `number` is the member's position in `World.members`. */
+  constructor(world: World, number: number, { id, peerURLs }: Pick<Member, "id" | "peerURLs">) {
+    const { members, flags } = world.scenario;
     this.world = world;
-    this.name = name;
-    this.config = { ...world.config, name };
-    this.identity = identity;
+    this.name = `m${number}`;
+    this.firstUrl = peerURLs[0]!;
+    this.joins = number >= members;
+    this.config = { ...world.config, name: this.name, ...(!world.healed && flags?.[number]) };
+    this.hadQuota = this.config.quotaBackendBytes > 0;
+    this.identity = { memberId: id, clusterId: world.clusterId };
   }
 
   get id(): bigint {
@@ -125,8 +141,48 @@ export class SimulatedMember implements CheckedMember {
     return this.process?.core?.cluster.view.local?.isLearner === true && !this.config.serveAsLearner;
   }
 
+  /** Whether the member is up, and neither its threads nor its disk are slow. */
+  get runsFreely(): boolean {
+    const { process, behavior, world } = this;
+    if (process === null || process.main.isPaused || process.applier.isPaused || this.applyTurnMs > healthyTurnMs)
+      return false;
+    return behavior.hungUntil <= world.timeline.now && behavior.flushMs === healthyDisk.flushMs;
+  }
+
+  /** Makes the member's current faults last until `heal`. */
+  freeze(): void {
+    this.isFrozen = true;
+    if (this.behavior.hungUntil > this.world.timeline.now) this.behavior.hungUntil = Infinity;
+    for (const thread of [this.process?.main, this.process?.applier])
+      if (thread?.isPaused === true) thread.pause(Infinity);
+  }
+
+  /** Ends the member's faults, and starts it if it can start. A member with a small quota restarts without it. */
+  heal(): void {
+    this.isFrozen = false;
+    Object.assign(this.behavior, healthyDisk);
+    this.availableBytes = ampleBytes;
+    this.disk.misdirectNext = false;
+    this.applyTurnMs = healthyTurnMs;
+    this.clock.changeRate(this.world.timeline.now, 1);
+    this.pendingCrash = null;
+    this.process?.main.resume();
+    this.process?.applier.resume();
+    if (this.config.quotaBackendBytes > 0) {
+      this.config = { ...this.config, quotaBackendBytes: 0 };
+      this.crash();
+    }
+    this.start();
+  }
+
+  #quarantined(reason: string): void {
+    if (!this.hasDiverged) this.world.fail("only a diverged member is quarantined", `${this.name}: ${reason}`);
+    this.world.faultCounts.note("member quarantined");
+    this.#quarantineReason = reason;
+  }
+
   start(): void {
-    if (this.process !== null || this.stoppedOnCorruption || this.removed) return;
+    if (this.process !== null || this.stoppedOnCorruption || this.removed || this.isFrozen) return;
     this.starts++;
     this.process = new MemberProcess(this);
   }
@@ -138,7 +194,6 @@ export class SimulatedMember implements CheckedMember {
   onRemoved(): void {
     const { process } = this;
     if (process === null) return;
-    this.world.trace?.note(this, "removed");
     this.world.timeline.after(removedDelayMs, () => {
       if (this.process !== process) return;
       process.kill();
@@ -146,6 +201,7 @@ export class SimulatedMember implements CheckedMember {
       this.#crashDisk();
       this.#crashBackend();
       this.removed = true;
+      this.world.trace?.note(this, "removed");
     });
   }
 

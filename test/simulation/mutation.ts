@@ -30,12 +30,13 @@ export interface Mutation {
 export const edit = (file: string, find: string, replace: string): Edit => ({ file, find, replace });
 
 /** Returns the path of a location's compiled file, relative to the output directory. */
-export function compiledPath({ file }: CodeLocation): string {
+export function compiledPath({ file }: Pick<CodeLocation, "file">): string {
   if (file.endsWith(".ts")) return `../src/${file}`;
   return `${file.startsWith("test/") ? file : `src/${file}`}.js`;
 }
 
-export const compiledUrl = (location: CodeLocation): URL => new URL(`../../${compiledPath(location)}`, import.meta.url);
+export const compiledUrl = (location: Pick<CodeLocation, "file">): URL =>
+  new URL(`../../${compiledPath(location)}`, import.meta.url);
 
 /** Returns the text of a compiled file with the edit applied. Throws unless the edit matches exactly once. */
 export function applyEdit(text: string, { file, find, replace }: Edit): string {

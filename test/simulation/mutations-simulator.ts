@@ -16,7 +16,11 @@ export const simulatorMutations: readonly Mutation[] = [
     "promise callbacks",
     edit(world, "new Promise((resolve) => process.nextTick(resolve))", "Promise.resolve()"),
   ),
-  falseFailure("a thread stays paused", "paused threads", edit(world, "member.process?.main.resume();", "")),
+  falseFailure(
+    "a thread stays paused",
+    "paused threads",
+    edit("test/simulation/member", "this.process?.main.resume();", ""),
+  ),
   falseFailure(
     "the stability check does not wait for a leader",
     "loss of the leader",

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { exceptions, isCoveredBy, serverModules, unreachedModules } from "./module-reach.js";
 import { compiledUrl, type CodeLocation } from "./mutation.js";
 import { mutations } from "./mutations.js";
 import { rareBranches } from "./rare-branches.js";
@@ -25,4 +26,16 @@ test("every rare branch matches the compiled server exactly once", () => {
     ),
     [],
   );
+});
+
+test("a module is reached only if half of its functions have run", () => {
+  const isReached = (...counts: number[]): boolean =>
+    !unreachedModules(Object.fromEntries(counts.map((count, i) => [`raft/node:${i}`, count]))).includes("raft/node");
+  assert.deepEqual([isReached(), isReached(9, 0, 0), isReached(1, 0)], [false, false, true]);
+});
+
+test("every module that need not be reached exists", () => {
+  const modules = serverModules();
+  const isStale = (exception: string): boolean => !modules.some((module) => isCoveredBy(module, exception));
+  assert.deepEqual(Object.values(exceptions).flat().filter(isStale), []);
 });

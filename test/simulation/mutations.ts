@@ -4,6 +4,7 @@
  */
 
 import { edit, type Mutation } from "./mutation.js";
+import { featureMutations } from "./mutations-features.js";
 import { fixedBugMutations } from "./mutations-fixed-bugs.js";
 import { raftMutations } from "./mutations-raft.js";
 import { simulatorMutations } from "./mutations-simulator.js";
@@ -62,6 +63,8 @@ const hostMutations: readonly Mutation[] = [
     name: "ReadIndex responses from before a restart are accepted",
     rule: "a ReadIndex response belongs to the process that requested it",
     edits: [edit("server/requests/read-index", "this.#context = options.firstContext;", "this.#context = 0;")],
+    // A member accepts calls only after a round trip through Raft, which a stale response rarely outlasts.
+    test: { file: "src/server/requests/read-index", name: "from a previous run" },
   },
   {
     name: "the database commits ahead of the WAL",
@@ -247,6 +250,7 @@ export const mutations: readonly Mutation[] = [
   ...raftMutations,
   ...hostMutations,
   ...stateMutations,
+  ...featureMutations,
   ...fixedBugMutations,
   ...simulatorMutations,
 ];

@@ -39,17 +39,26 @@ export interface Congestion {
   readonly dropsOthers: boolean;
 }
 
+/** One direction between two members. */
+class Link {
+  cutUntilMs = 0;
+  congestedUntilMs = 0;
+  congestion: Congestion | null = null;
+  /** Arrival time of the last message that was sent. */
+  arrivalMs = 0;
+  hasDelivered = false;
+
+  heal(nowMs: number): void {
+    this.cutUntilMs = Math.min(this.cutUntilMs, nowMs);
+    this.congestedUntilMs = 0;
+  }
+}
+
 export class Network {
   readonly #world: World;
   conditions: NetworkConditions = healthyNetwork;
-  /** The time until which each link is cut, keyed by "from>to". */
-  readonly #cuts = new Map<string, number>();
-  /** The time at which `heal` restored each link that had been cut. */
-  readonly #restoredAt = new Map<string, number>();
-  /** The latest congestion of each link. */
-  readonly #congestions = new Map<string, Congestion & { readonly untilMs: number }>();
-  /** Arrival time of the last message sent on each link. */
-  readonly #arrivals = new Map<string, number>();
+  /** The links by sender and receiver. */
+  readonly #links = new Map<SimulatedMember, Map<SimulatedMember, Link>>();
   sent = 0;
   snapshots = 0;
   lost = 0;
@@ -58,21 +67,46 @@ export class Network {
     this.#world = world;
   }
 
+  #link(from: SimulatedMember, to: SimulatedMember): Link {
+    let links = this.#links.get(from);
+    if (links === undefined) this.#links.set(from, (links = new Map<SimulatedMember, Link>()));
+    let link = links.get(to);
+    if (link === undefined) links.set(to, (link = new Link()));
+    return link;
+  }
+
+  get #allLinks(): Link[] {
+    return [...this.#links.values()].flatMap((links) => [...links.values()]);
+  }
+
   /** Cuts the link between two members in one direction. */
   cut(from: SimulatedMember, to: SimulatedMember, untilMs: number): void {
-    const link = `${from.name}>${to.name}`;
-    this.#cuts.set(link, Math.max(untilMs, this.#cuts.get(link) ?? 0));
+    const link = this.#link(from, to);
+    link.cutUntilMs = Math.max(untilMs, link.cutUntilMs);
   }
 
   congest(from: SimulatedMember, to: SimulatedMember, congestion: Congestion, untilMs: number): void {
-    this.#congestions.set(`${from.name}>${to.name}`, { ...congestion, untilMs });
+    Object.assign(this.#link(from, to), { congestion, congestedUntilMs: untilMs });
   }
 
   /** Returns the current congestion of the link from a member to peer `id`, if any. */
   congestionOf(from: SimulatedMember, id: bigint): Congestion | null {
-    if (this.#congestions.size === 0) return null;
-    const congestion = this.#congestions.get(`${from.name}>${this.#world.memberOf(id)?.name}`);
-    return congestion !== undefined && congestion.untilMs > this.#world.timeline.now ? congestion : null;
+    const to = this.#world.memberOf(id);
+    const link = to && this.#link(from, to);
+    return link !== undefined && link.congestedUntilMs > this.#world.timeline.now ? link.congestion : null;
+  }
+
+  /** Returns whether neither direction between two members is cut or congested. */
+  isIntact(a: SimulatedMember, b: SimulatedMember): boolean {
+    const { now } = this.#world.timeline;
+    return [this.#link(a, b), this.#link(b, a)].every(
+      (link) => Math.max(link.cutUntilMs, link.congestedUntilMs) <= now,
+    );
+  }
+
+  /** Returns whether anything has ever passed the direct link. */
+  hasDelivered(from: SimulatedMember, to: SimulatedMember): boolean {
+    return this.#link(from, to).hasDelivered;
   }
 
   /** Tells a member, after the network delay, that a peer is unreachable. */
@@ -84,19 +118,32 @@ export class Network {
     });
   }
 
+  /** Ends the bad conditions that all links share, and makes the current faults of single links last. */
+  freeze(): void {
+    const { now } = this.#world.timeline;
+    this.conditions = healthyNetwork;
+    for (const link of this.#allLinks) {
+      if (link.cutUntilMs > now) link.cutUntilMs = Infinity;
+      if (link.congestedUntilMs > now) link.congestedUntilMs = Infinity;
+    }
+  }
+
+  /** Heals both directions between two members. */
+  restore(a: SimulatedMember, b: SimulatedMember): void {
+    for (const link of [this.#link(a, b), this.#link(b, a)]) link.heal(this.#world.timeline.now);
+  }
+
   heal(): void {
-    for (const link of this.#cuts.keys()) this.#restoredAt.set(link, this.#world.timeline.now);
-    this.#cuts.clear();
-    this.#congestions.clear();
+    for (const link of this.#allLinks) link.heal(this.#world.timeline.now);
     this.conditions = healthyNetwork;
   }
 
-  send(from: SimulatedMember, message: Message): void {
+  /** Sends a message to member `nextId`, which is its receiver or a relay. */
+  send(from: SimulatedMember, message: Message, nextId: bigint): void {
     this.sent++;
-    const to = this.#world.memberOf(message.to);
+    const to = this.#world.memberOf(nextId);
     if (to === undefined) return;
     const { netRandom, faultCounts } = this.#world;
-    const link = `${from.name}>${to.name}`;
     const isCut = this.#isCut(from, to);
     if (isCut || netRandom.oneIn(this.conditions.lossOneIn)) {
       if (isCut) this.#noteCut(from, to);
@@ -104,17 +151,18 @@ export class Network {
       this.#lose(from, to, message);
       return;
     }
-    this.#scheduleDelivery(from, to, message, link);
+    this.#scheduleDelivery(from, to, message);
     const repeats = message.kind !== "proposal" && netRandom.oneIn(this.conditions.duplicateOneIn);
     if (!repeats) return;
     faultCounts.note("message repeated");
-    this.#scheduleDelivery(from, to, message, link);
+    this.#scheduleDelivery(from, to, message);
   }
 
   /** Transmits something other than a Raft message. Calls `arrive` after the network delay, unless it is lost. */
   transmit(from: SimulatedMember, to: SimulatedMember, arrive: () => void): void {
     const { netRandom, timeline } = this.#world;
     if (this.#isCut(from, to) || netRandom.oneIn(this.conditions.lossOneIn)) return;
+    this.#link(from, to).hasDelivered = true;
     timeline.after(netRandom.around(this.conditions.delayMs), arrive);
   }
 
@@ -123,9 +171,12 @@ export class Network {
    */
   connectedSince(a: SimulatedMember, b: SimulatedMember | undefined): number | null {
     if (b === undefined || !a.up || !b.up || this.#isCut(a, b) || this.#isCut(b, a)) return null;
-    const links = [`${a.name}>${b.name}`, `${b.name}>${a.name}`];
-    const restoredAt = links.map((link) => this.#restoredAt.get(link) ?? this.#cuts.get(link) ?? 0);
-    return Math.max(a.process!.startedAt, b.process!.startedAt, ...restoredAt);
+    return Math.max(
+      a.process!.startedAt,
+      b.process!.startedAt,
+      this.#link(a, b).cutUntilMs,
+      this.#link(b, a).cutUntilMs,
+    );
   }
 
   /**
@@ -148,7 +199,7 @@ export class Network {
   }
 
   #isCut(from: SimulatedMember, to: SimulatedMember): boolean {
-    return (this.#cuts.get(`${from.name}>${to.name}`) ?? 0) > this.#world.timeline.now;
+    return this.#link(from, to).cutUntilMs > this.#world.timeline.now;
   }
 
   #noteCut(from: SimulatedMember, to: SimulatedMember): void {
@@ -197,14 +248,16 @@ export class Network {
     if (netRandom.oneIn(scenario.unreachableOneIn ?? 0)) this.reportUnreachable(from, to);
   }
 
-  #scheduleDelivery(from: SimulatedMember, to: SimulatedMember, message: Message, link: string): void {
+  #scheduleDelivery(from: SimulatedMember, to: SimulatedMember, message: Message): void {
+    const link = this.#link(from, to);
     const { timeline, netRandom, trace, config, faultCounts } = this.#world;
     const sentAt = timeline.now;
     let at = sentAt + netRandom.around(this.conditions.delayMs);
-    if (this.conditions.ordered) at = Math.max(at, this.#arrivals.get(link) ?? 0);
-    if (at < (this.#arrivals.get(link) ?? 0)) faultCounts.note("message overtaken");
+    if (this.conditions.ordered) at = Math.max(at, link.arrivalMs);
+    if (at < link.arrivalMs) faultCounts.note("message overtaken");
     if (at - sentAt > config.heartbeatInterval) faultCounts.note("message late");
-    this.#arrivals.set(link, at);
+    link.arrivalMs = at;
+    link.hasDelivered = true;
     const arrive = (times: number): void => {
       const { process } = to;
       if (process?.peers.handler?.isRemoved(from.id) === true) {
@@ -213,7 +266,7 @@ export class Network {
         this.transmit(to, from, () => from.process?.peers.handler?.removed());
       } else if (process !== null && to.up) {
         trace?.message(from, to, message, sentAt, true);
-        process.peers.receive(message);
+        process.peers.receive(message, from.id);
       } else if (times > 0) timeline.after(retryDelayMs, () => arrive(times - 1));
       else this.#lose(from, to, message);
     };

@@ -1,80 +1,50 @@
 /**
- * The simulated operator, which changes the cluster's membership during a run. It starts new members as soon as the
- * cluster has added them. Removed members must stop, and must be rejected if they are restarted.
+ * The simulated operator, which sends commands during a run. It may interrupt them, repeat them, and give them the wrong
+ * member or URL. It starts new members as soon as the cluster has added them. Removed members must stop, and must be
+ * rejected if they are restarted.
  */
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
-import { GrpcCode } from "../../src/proto/errors/index.js";
-import { clusterRpc, maintenanceRpc, replacementRpc, type MemberAddResponse } from "../../src/proto/index.js";
+import { ErrLearnerNotReady, GrpcCode } from "../../src/proto/errors/index.js";
+import { AlarmAction, AlarmType, maintenanceRpc } from "../../src/proto/index.js";
 import type { Member } from "../../src/state/membership/index.js";
+import {
+  commandRpcs,
+  hadEffect,
+  mayFailWith,
+  type Command,
+  type CommandRequest,
+  type CommandResponse,
+  type CommandRpc,
+} from "./commands.js";
 import { SimulatedMember } from "./member.js";
-import { leader, type Fault } from "./scenario.js";
+import { leader, type OperatorCommand } from "./scenario.js";
 import { callUnary } from "./streams.js";
 import type { World } from "./world.js";
 
-const commands = {
-  addMember: clusterRpc.MemberAdd,
-  removeMember: clusterRpc.MemberRemove,
-  updateMember: clusterRpc.MemberUpdate,
-  promoteMember: clusterRpc.MemberPromote,
-  replaceMember: replacementRpc.Replace,
-  moveLeader: maintenanceRpc.MoveLeader,
-  defragment: { ...maintenanceRpc.Defragment, encode: () => new Uint8Array(0) },
-} as const;
-type Command = keyof typeof commands;
-type Change = Extract<Fault, { kind: Command | "rejoin" }>;
-
-/** The fields of all commands' requests. Each RPC encodes those that it has. */
-interface Request {
-  readonly ID: bigint;
-  readonly targetID: bigint;
-  readonly peerURLs: readonly string[];
-  readonly isLearner: boolean;
-}
-type Response = Partial<MemberAddResponse>;
-
-interface CommandRpc {
-  readonly path: string;
-  readonly encode: (request: Request) => Uint8Array;
-  readonly decode: (message: Uint8Array) => Response;
-}
-
 /** Time after which a request without a response is canceled. */
 const requestTimeoutMs = 3000;
-/** Interval at which the operator polls the membership once all faults have healed. */
+/** Interval at which the operator polls the membership and the alarms once the faults have ended. */
 const pollMs = 100;
 /** Maximum cluster size in the simulation. */
 const membersMax = 7;
-
-/** The error for a learner that has not caught up yet. Its promotion is retried up to `triesMax` times. */
-const notInSync = "etcdserver: can only promote a learner member which is in sync with leader";
+/** A learner that is not ready gets this many chances to be promoted. */
+const triesMax = 6;
 const retryDelayMs = 300;
-const triesMax = 5;
 
-/** The errors with which a membership change may legitimately fail. */
-const expectedErrors: ReadonlySet<string> = new Set([
-  "etcdserver: re-configuration failed due to not enough started members",
-  "etcdserver: unhealthy cluster",
-  "etcdserver: too many learner members in cluster",
-  "etcdserver: no replacement to abandon; none was started, or the new member has already become a voter",
-  "etcdserver: can only promote a learner member",
-  notInSync,
-  "etcdserver: member not found",
-  "etcdserver: Peer URLs already exists",
-  "etcdserver: can only replace a voting member",
-  "etcdserver: a member is being replaced; wait until that is complete, or abandon it",
-  "etcdserver: no leader",
-  "etcdserver: not leader",
-  "etcdserver: bad leader transferee",
-  "etcdserver: request timed out",
-  "etcdserver: request timed out, waiting for the applied index took too long",
-  "etcdserver: rpc not supported for learner",
-  "raft proposal dropped",
-]);
+/** One execution of a command. */
+interface Execution {
+  readonly command: OperatorCommand;
+  readonly request: CommandRequest;
+  readonly at: SimulatedMember;
+  readonly timeoutMs: number;
+}
 
 export class Operator {
   readonly #world: World;
-  /** Number of members added so far, used to give each a unique name. */
-  #added = 0;
+  /** Number of URLs made up so far. */
+  #urlCount = 0;
+  /** The members that `addMember` has added. */
+  readonly #addedIds = new Set<bigint>();
   done = 0;
   rejected = 0;
 
@@ -82,109 +52,142 @@ export class Operator {
     this.#world = world;
   }
 
-  /** Sends a scenario's membership change to the member `at`. */
-  change(change: Change, at: SimulatedMember): void {
-    if (change.kind === "rejoin") {
-      const member = this.#world.members.find(({ removed }) => removed);
-      if (member !== undefined) this.#world.faultCounts.note(change.kind);
-      member?.rejoin();
-      return;
-    }
-    const isAddition = change.kind === "addMember" || change.kind === "replaceMember";
+  /** Sends a scenario's command to the member `at`. A repetition goes to the leader, unless it concerns that member. */
+  run(command: OperatorCommand, at: SimulatedMember): void {
+    const world = this.#world;
+    const { kind, interruptAfterMs = requestTimeoutMs, repeatAfterMs } = command;
     const known = [...(at.process?.core?.cluster.view.members.values() ?? [])];
-    if (change.kind === "addMember" && known.length >= membersMax) return;
-    const ID = "target" in change ? this.#targetOf(change, known) : at.id;
-    const peerURLs = [isAddition ? `http://n${this.#added++}:2380` : `http://u${change.atMs}:2380`];
-    this.#send(change.kind, { ID, targetID: ID, peerURLs, isLearner: "learner" in change && change.learner }, at);
+    if (kind === "addMember" && known.length >= membersMax) return;
+    const request = this.#requestOf(command, "target" in command ? this.#targetOf(command, known) : at.id);
+    this.#execute({ command, request, at, timeoutMs: interruptAfterMs });
+    if (repeatAfterMs === undefined) return;
+    world.faults.after(repeatAfterMs, () =>
+      this.#execute({ command, request, at: kind === "drain" ? at : world.leader, timeoutMs: requestTimeoutMs }),
+    );
+  }
+
+  restartRemovedMember(): void {
+    const member = this.#world.members.find(({ removed }) => removed);
+    if (member !== undefined) this.#world.faultCounts.note("rejoin");
+    member?.rejoin();
   }
 
   /**
-   * From now on, keeps every member of the cluster running. A change whose response was lost may still be in the Raft
-   * log and can be committed or applied at any time. If it adds a second voter, the first can make no progress without
-   * it.
+   * From now on, keeps every member of the cluster running, and disarms the alarms that cannot end by themselves. A
+   * change whose response was lost may still be in the Raft log and can be committed or applied at any time. If it adds
+   * a second voter, the first can make no progress without it.
    */
   startReconciling(): void {
     this.#startMissing();
+    this.#disarm();
     this.#world.timeline.after(pollMs, () => this.startReconciling());
   }
 
   /** Starts members that the cluster has added without the operator receiving a response. */
   #startMissing(): void {
-    const known = this.#world.members.map(({ process }) => process?.core);
-    const newest = known.reduce((a, b) => ((b?.commitIndex ?? 0) > (a?.commitIndex ?? 0) ? b : a), null);
-    const view = newest?.cluster.view;
-    for (const member of view?.members.values() ?? []) this.#start(member);
+    const { checker, members } = this.#world;
+    for (const member of checker.membership) this.#start(member);
     // A removed member that sends nothing would never be notified here. The real transport would reject its
     // connections.
-    for (const member of this.#world.members) if (view?.removed.has(member.id) === true) member.onRemoved();
+    const isRejected = ({ id }: SimulatedMember): boolean =>
+      members.some(({ process }) => process?.peers.handler?.isRemoved(id));
+    for (const member of members) if (member.up && isRejected(member)) member.onRemoved();
   }
 
-  #send(kind: Command, request: Request, at: SimulatedMember, triesLeft = triesMax): void {
+  /** A member that has disk space again must clear its own alarm. */
+  #disarm(): void {
     const world = this.#world;
-    const rpc: CommandRpc = commands[kind];
-    const onReplySent = ({ code, message }: Reply): void => {
-      if (code === GrpcCode.OK && !hadEffect(kind, request, rpc.decode(message), at))
-        world.fail("changes take effect", `${kind} of ${request.ID.toString(16)} at ${at.name}`);
-    };
-    const call = { rpc, message: rpc.encode(request), timeoutMs: requestTimeoutMs, cancels: true, onReplySent };
-    callUnary(world, at, call, ({ reply }) => {
-      if (reply === null) return;
-      world.trace?.note(null, "change", `${kind}: ${reply.text || "done"}`);
-      if (reply.code === GrpcCode.OK) return this.#succeeded(kind, rpc.decode(reply.message));
-      this.rejected++;
-      if (!expectedErrors.has(reply.text)) world.fail("only etcd's errors are returned", `${kind}: ${reply.text}`);
-      if (reply.text === notInSync && triesLeft > 0)
-        world.timeline.after(retryDelayMs, () => this.#send(kind, request, at, triesLeft - 1));
-    });
+    const rpc = maintenanceRpc.Alarm;
+    for (const memberID of world.checker.oracle.noSpaceIds) {
+      const member = world.memberOf(memberID)!;
+      if (!member.isFrozen && !member.hadQuota && world.isActive(member)) continue;
+      const message = rpc.encode({ action: AlarmAction.DEACTIVATE, alarm: AlarmType.NOSPACE, memberID });
+      callUnary(world, world.leader, { rpc, message, timeoutMs: pollMs, cancels: true }, () => {});
+    }
   }
 
-  #succeeded(kind: Command, { member }: Response): void {
-    this.done++;
-    this.#world.faultCounts.note(kind);
-    if (member !== undefined) this.#start({ ...member, id: member.ID });
-  }
-
-  /** Returns the ID of a change's target. A promotion targets a learner if there is one. */
-  #targetOf({ kind, target }: { kind: Fault["kind"]; target: number }, known: Iterable<Member>): bigint {
+  /** Returns the ID of a command's target. A promotion targets a learner if there is one. */
+  #targetOf({ kind, target }: { kind: Command; target: number }, known: readonly Member[]): bigint {
     if (target === leader) return this.#world.leader.id;
-    const { members } = this.#world;
-    const learners = [...known].filter(({ isLearner }) => isLearner);
-    const candidates = kind === "promoteMember" && learners.length > 0 ? learners : members;
+    const learners = known.filter(({ isLearner }) => isLearner);
+    const candidates = kind === "promoteMember" && learners.length > 0 ? learners : this.#world.members;
     return candidates[target % candidates.length]!.id;
   }
 
-  #start({ id, peerURLs }: Pick<Member, "id" | "peerURLs">): void {
-    const world = this.#world;
-    if (world.memberOf(id) !== undefined) return;
-    const name = /\/\/([^:]*)/.exec(peerURLs[0]!)![1]!;
-    const { clusterId } = world.members[0]!.identity;
-    world.join(new SimulatedMember(world, name, { memberId: id, clusterId }, true));
+  #requestOf(command: OperatorCommand, ID: bigint): CommandRequest {
+    const { members } = this.#world;
+    const owner = "urlOf" in command ? members[command.urlOf % members.length]! : null;
+    const peerURLs = [owner?.firstUrl ?? `http://n${this.#urlCount++}:2380`];
+    return {
+      ID,
+      targetID: ID,
+      peerURLs,
+      isLearner: "learner" in command && command.learner,
+      inPlace: owner?.id === ID,
+    };
   }
-}
 
-/** Returns whether a command for which member `at` is sending a successful response has had its effect. */
-function hadEffect(
-  kind: Command,
-  { ID, peerURLs }: Request,
-  { members, member }: Response,
-  at: SimulatedMember,
-): boolean {
-  const target = members?.find((each) => each.ID === ID);
-  const isAdded = members?.some((each) => each.ID === member?.ID && each.peerURLs.join() === peerURLs.join()) === true;
-  switch (kind) {
-    case "addMember":
-      return isAdded;
-    case "replaceMember":
-      return isAdded && (target === undefined || target.replacedBy === member?.ID);
-    case "removeMember":
-      return target === undefined;
-    case "promoteMember":
-      return target?.isLearner === false;
-    case "updateMember":
-      return target?.peerURLs.join() === peerURLs.join();
-    case "moveLeader":
-      return at.process!.core!.leader === ID;
-    case "defragment":
-      return true;
+  #execute(execution: Execution): void {
+    const { command, request } = execution;
+    this.#send(command.kind, execution, ({ member }) => {
+      if (member === undefined) return;
+      const { ID } = member;
+      if (command.kind === "replaceMember") this.#checkSuccessor(ID, request);
+      else this.#addedIds.add(ID);
+      if (this.#start({ ...member, id: ID }) && "onJoin" in command) this.#world.faults.trigger(command.onJoin);
+      if ("promotes" in command || request.inPlace)
+        this.#promoteWhenReady({ ...execution, request: { ...request, ID } });
+    });
+  }
+
+  /** Checks that a replacement does not pass off a founder or a read replica at the same URL as the new member. */
+  #checkSuccessor(id: bigint, { ID: oldId }: CommandRequest): void {
+    if (this.#world.memberOf(id)?.joins === false || this.#addedIds.has(id))
+      this.#world.fail("a command that reports success has had its effect", `${id} did not replace ${oldId}`);
+  }
+
+  /** Takes the steps of `member add --promote`. */
+  #promoteWhenReady(execution: Execution, triesLeft = triesMax): void {
+    this.#send("readiness", execution, ({ missingStep }) => {
+      if (missingStep === "") this.#world.faults.after(0, () => this.#send("promoteMember", execution, () => {}));
+      else if (triesLeft > 1)
+        this.#world.faults.after(retryDelayMs, () => this.#promoteWhenReady(execution, triesLeft - 1));
+    });
+  }
+
+  #send(
+    kind: Command,
+    execution: Execution,
+    onSuccess: (response: CommandResponse) => void,
+    triesLeft = triesMax,
+  ): void {
+    const world = this.#world;
+    const { request, at, timeoutMs } = execution;
+    const rpc: CommandRpc = commandRpcs[kind];
+    const onReplySent = ({ code, message, text }: Reply): void => {
+      world.trace?.note(null, "change", `${kind}: ${text || "done"}`);
+      if (code !== GrpcCode.OK && !mayFailWith(kind, text))
+        world.fail("only expected errors are returned", `${kind}: ${text}`);
+      if (code === GrpcCode.OK && !hadEffect(kind, request, rpc.decode(message), at))
+        world.fail("a command that reports success has had its effect", `${kind} of ${request.ID} at ${at.name}`);
+    };
+    callUnary(world, at, { rpc, message: rpc.encode(request), timeoutMs, cancels: true, onReplySent }, ({ reply }) => {
+      if (reply?.code === GrpcCode.OK) {
+        this.done++;
+        world.faultCounts.note(kind);
+        return onSuccess(rpc.decode(reply.message));
+      }
+      this.rejected++;
+      if (reply?.text === ErrLearnerNotReady.message && triesLeft > 1)
+        world.faults.after(retryDelayMs, () => this.#send(kind, execution, onSuccess, triesLeft - 1));
+    });
+  }
+
+  /** Returns false if the member has been started before. */
+  #start({ id, peerURLs }: Pick<Member, "id" | "peerURLs">): boolean {
+    const world = this.#world;
+    if (world.memberOf(id) !== undefined) return false;
+    world.join(new SimulatedMember(world, world.members.length, { id, peerURLs }));
+    return true;
   }
 }

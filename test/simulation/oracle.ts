@@ -3,12 +3,15 @@
  * request and the state of every key at every revision. It shares no code with the server except the protobuf decoder.
  */
 import {
+  AlarmAction,
   decodeInternalRaftRequest,
   decodeTenantChangeRequest,
   RaftRequestFields,
   RequestField,
+  type AlarmRequest,
   type Compare,
   type DeleteRangeResponse,
+  type InternalRaftRequest,
   type KeyValue,
   type PutResponse,
   type RangeResponse,
@@ -17,6 +20,7 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from "../../src/proto/index.js";
+import { AuthOracle } from "./auth-oracle.js";
 
 interface Stored {
   readonly value: string;
@@ -111,6 +115,11 @@ export class Oracle {
   /** All changes, in order. */
   readonly events: OracleEvent[] = [];
   readonly leases = new Map<bigint, OracleLease>();
+  readonly auth = new AuthOracle();
+  /** The members whose NOSPACE alarm is active. */
+  readonly noSpaceIds = new Set<bigint>();
+  /** Called for each entry that raises an alarm. */
+  alarmRaised: (alarm: AlarmRequest) => void = () => {};
   readonly #quotas = new Map<string, Quota>();
   readonly #fields = new RaftRequestFields();
 
@@ -124,7 +133,10 @@ export class Oracle {
       this.storesLeaseCheckpoints = !/^3\.[0-5]\./.test(request.clusterVersionSet.ver);
     const main = this.revision + 1;
     let text: string;
-    if (request.put !== undefined) {
+    this.auth.apply(index, request);
+    if (request.alarm !== undefined) return this.#changeAlarm(request.alarm);
+    if (this.#rejects(request)) text = rejectedText;
+    else if (request.put !== undefined) {
       const { key, value, prevKv, lease } = request.put;
       if ((lease !== 0n && !this.leases.has(lease)) || this.#exceedsQuota([request.put])) text = rejectedText;
       else text = this.#put(textOf(key), { value: textOf(value), prevKv, lease }, main);
@@ -140,6 +152,20 @@ export class Oracle {
       text = this.#compact(request.compaction.revision);
     } else return;
     this.#responses.set(index, { text, revision: this.revision });
+  }
+
+  #changeAlarm(request: AlarmRequest): void {
+    if (request.action !== AlarmAction.ACTIVATE) return void this.noSpaceIds.delete(request.memberID);
+    this.noSpaceIds.add(request.memberID);
+    this.alarmRaised(request);
+  }
+
+  /** Returns whether an alarm or a missing permission keeps the request from being applied. */
+  #rejects(request: InternalRaftRequest): boolean {
+    const { put, deleteRange, txn, leaseGrant } = request;
+    // Each of the clients' proposed transactions has a put.
+    if (this.noSpaceIds.size > 0 && (put ?? txn ?? leaseGrant) !== undefined) return true;
+    return (put ?? deleteRange ?? txn) !== undefined && this.auth.denies(request);
   }
 
   /** Returns the expected response to the request in entry `index`. */

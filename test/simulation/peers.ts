@@ -6,9 +6,11 @@
 import { fail } from "node:assert/strict";
 import type { Member } from "../../src/state/membership/index.js";
 import type {
+  Path,
   PeerRpcCallback,
   PeerHandler,
   PeerNetwork,
+  PeerReport,
   PeerRpcRequest,
   PeerTopic,
   SnapshotBytes,
@@ -17,6 +19,12 @@ import { Wire } from "../../src/peer/wire.test-support.js";
 import type { Acknowledgment, Message, SnapshotMessage } from "../../src/raft/index.js";
 import type { MemoryBackend } from "../../src/storage/backend/index.js";
 import type { MemberProcess } from "./process.js";
+import { RelayedLink } from "./relayed-link.js";
+
+const probeIntervalMs = 2000;
+
+/** Handles a request at the peer that receives it. */
+type Serve<T> = (peer: SimulatedPeers, respond: (response: T) => void) => void;
 
 /** A snapshot file in transit. It carries the backend object itself, because a simulated disk does not read bytes. */
 export class SimulatedFile implements SnapshotBytes {
@@ -40,7 +48,8 @@ export class SimulatedPeers implements PeerNetwork {
   /** Messages that wait for the next `flush`. */
   readonly #queued: Message[] = [];
   /** Messages that wait for the main thread. */
-  readonly #arrived: Message[] = [];
+  readonly #arrived: { readonly message: Message; readonly peerId: bigint }[] = [];
+  readonly #links = new Map<bigint, RelayedLink>();
   #peerIds: ReadonlySet<bigint> = new Set();
   #durableToken = -1;
   /** Null before the member starts listening and after it stops. */
@@ -51,7 +60,9 @@ export class SimulatedPeers implements PeerNetwork {
   }
 
   attach(handler: PeerHandler): void {
+    const { member, clock } = this.#process;
     this.handler = handler;
+    if (member.world.scenario.probes === true) clock.every(probeIntervalMs, () => this.#probe());
   }
 
   announceFounder(): void {}
@@ -74,7 +85,7 @@ export class SimulatedPeers implements PeerNetwork {
   }
 
   flush(): void {
-    if (this.#queued.length > 0) for (const message of this.#queued.splice(0)) this.#transmit(message);
+    if (this.#queued.length > 0) for (const message of this.#queued.splice(0)) this.#route(message);
   }
 
   hasRoom(id: bigint): boolean {
@@ -86,21 +97,66 @@ export class SimulatedPeers implements PeerNetwork {
 
   #fits(kind: Message["kind"], id: bigint): boolean {
     const { member } = this.#process;
-    const congestion = member.world.network.congestionOf(member, id);
+    const congestion = member.world.network.congestionOf(member, this.#pathTo(id) ?? id);
     if (congestion === null) return true;
     if (kind !== "append") return !congestion.dropsOthers;
     return this.#queued.filter((each) => each.kind === "append" && each.to === id).length < congestion.appendsMax;
   }
 
-  #transmit(message: Message): void {
-    const { member } = this.#process;
-    if (this.handler !== null) member.world.network.send(member, this.#wire.roundTrip(message));
+  /** Returns undefined in a scenario without relays. */
+  #linkTo(id: bigint): RelayedLink | undefined {
+    if (this.#process.member.world.scenario.relays !== true) return undefined;
+    if (!this.#links.has(id)) this.#links.set(id, new RelayedLink(this.#process, id));
+    return this.#links.get(id);
   }
 
-  /** Called when a message arrives. Those that arrive while the main thread is busy are delivered together. */
-  receive(message: Message): void {
-    if (this.#arrived.push(message) === 1)
-      this.#process.main.run(0, () => this.handler?.receive(this.#arrived.splice(0)));
+  #pathTo(id: bigint): Path {
+    return this.#links.get(id)?.path ?? null;
+  }
+
+  #excludes(id: bigint): boolean {
+    return this.handler === null || this.handler.guard?.excludes(id) === true;
+  }
+
+  #route(message: Message): void {
+    const link = this.#linkTo(message.to);
+    if (link === undefined) this.transmit(message, null);
+    else link.send(message);
+  }
+
+  transmit(message: Message, path: Path): void {
+    const { member } = this.#process;
+    if (this.#excludes(message.to)) return;
+    // The stream for appends implies its own ends as their sender and receiver, so a relayed one is encoded in full.
+    const isDirect = path === null && message.from === member.id;
+    const decoded = isDirect ? this.#wire.roundTrip(message) : this.#wire.roundTripSnapshot(message);
+    member.world.network.send(member, decoded, path ?? message.to);
+  }
+
+  /** Called when a message arrives from a peer. Those that arrive while the main thread is busy are delivered together. */
+  receive(message: Message, peerId: bigint): void {
+    if (this.#arrived.push({ message, peerId }) === 1) this.#process.main.run(0, () => this.#deliver());
+  }
+
+  #deliver(): void {
+    const messages: Message[] = [];
+    for (const { message, peerId } of this.#arrived.splice(0)) {
+      const accepted = this.#excludes(peerId) ? null : this.#accept(message, peerId);
+      if (accepted !== null) messages.push(accepted);
+    }
+    if (messages.length > 0) this.handler!.receive(messages);
+  }
+
+  /** Returns what Raft must receive, or null for a duplicate and for a message that this member only relays. */
+  #accept(message: Message, peerId: bigint): Message | null {
+    const { id, world } = this.#process.member;
+    if (message.to !== id) {
+      world.faultCounts.note("message relayed");
+      if (this.#peerIds.has(message.to)) this.transmit(message, null);
+      return null;
+    }
+    const link = this.#linkTo(message.from);
+    return link === undefined ? message : link.accept(message, peerId === message.from ? null : peerId);
   }
 
   /** Called when a snapshot message and its file arrive. */
@@ -117,7 +173,7 @@ export class SimulatedPeers implements PeerNetwork {
   acknowledgeWhenDurable(acknowledgment: Acknowledgment, walToken: number): boolean {
     // Sometimes act as if the stream were closed.
     if (this.#process.member.world.netRandom.oneIn(8)) return false;
-    if (!this.#fits("acknowledgment", acknowledgment.to)) return false;
+    if (this.#pathTo(acknowledgment.to) !== null || !this.#fits("acknowledgment", acknowledgment.to)) return false;
     this.#deferred.push({ acknowledgment, walToken });
     this.walSynced(this.#durableToken);
     return true;
@@ -130,7 +186,7 @@ export class SimulatedPeers implements PeerNetwork {
     while (this.#deferred.length > 0 && this.#deferred[0]!.walToken <= token) {
       const { acknowledgment } = this.#deferred.shift()!;
       member.world.checker.sent(member, acknowledgment);
-      this.#transmit(acknowledgment);
+      this.transmit(acknowledgment, null);
     }
   }
 
@@ -139,6 +195,8 @@ export class SimulatedPeers implements PeerNetwork {
     if (!(file instanceof SimulatedFile)) fail("expected a simulated snapshot file");
     member.world.checker.sent(member, message);
     let isOver = false;
+    if (this.#excludes(message.to) || this.handler?.guard?.isDisputed === true)
+      return main.run(1, () => done(new Error("the histories may differ")));
     const decoded = this.#wire.roundTripSnapshot(message);
     if (decoded.kind !== "snapshot") fail(`a snapshot was decoded as ${decoded.kind}`);
     member.world.network.sendSnapshot(member, decoded, file, (delivered) =>
@@ -157,25 +215,41 @@ export class SimulatedPeers implements PeerNetwork {
 
   sendRequest<T extends PeerTopic>({ id }: Member, request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {
     const { main, member } = this.#process;
-    const { world } = member;
     let isOver = false;
     const end: PeerRpcCallback<T> = (response) => {
       if (isOver) return;
       isOver = true;
       done(response);
     };
-    /** Time out if there is no response within an election timeout. */
-    main.run(world.config.electionTimeout, () => end(null));
-    const to = world.memberOf(id);
+    // A learner may take a second for its report, however short the election timeout is.
+    main.run(member.config.electionTimeout + (request.topic === "readiness" ? 1000 : 0), () => end(null));
+    const relay = request.topic === "renewLease" || request.topic === "leaseTimeToLive" ? this.#pathTo(id) : null;
+    const serve: Serve<Parameters<typeof end>[0]> = ({ handler }, respond) => handler?.handleRequest(request, respond);
+    if (relay === null) this.#call(id, serve, end);
+    else this.#call(relay, (peer, respond) => peer.#call(id, serve, respond), end);
+  }
+
+  /** Runs `serve` on the main thread of peer `id`, and passes its response to `done`, unless either is lost. */
+  #call<T>(id: bigint, serve: Serve<T>, done: (response: T) => void): void {
+    const { main, member } = this.#process;
+    const { network } = member.world;
+    const to = member.world.memberOf(id);
     if (to === undefined) return;
-    world.network.transmit(member, to, () => {
-      const at = to.process;
-      at?.main.run(0, () =>
-        at.peers.handler?.handleRequest(request, (response) =>
-          world.network.transmit(to, member, () => main.run(0, () => end(response))),
-        ),
+    network.transmit(member, to, () => {
+      const { process } = to;
+      process?.main.run(0, () =>
+        serve(process.peers, (response) => network.transmit(to, member, () => main.run(0, () => done(response)))),
       );
     });
+  }
+
+  #probe(): void {
+    const serve: Serve<PeerReport> = ({ handler }, respond) => handler?.guard && respond(handler.guard.report());
+    for (const id of this.#peerIds) this.#call(id, serve, (report) => this.handler?.guard?.reported(id, report));
+  }
+
+  get connectedIds(): bigint[] {
+    return [...this.#peerIds].filter((id) => this.activeSince(id) !== null);
   }
 
   /** Never needed, because simulated members do not repair a corrupt backend. */

@@ -4,10 +4,16 @@
  */
 import { Dispatcher } from "../../src/api/grpc/index.js";
 import { OfflineSwitch, RequestLog } from "../../src/api/index.js";
-import { silentLogger } from "../../src/platform/base/index.js";
+import { AlarmBoard, silentLogger } from "../../src/platform/base/index.js";
 import { Registry } from "../../src/platform/metrics/index.js";
 import type { RaftNode } from "../../src/raft/index.js";
-import { EtcdServer, type MemberClock, type MemberCore, type MemberPorts } from "../../src/server/index.js";
+import {
+  EtcdServer,
+  requireAuth,
+  type MemberClock,
+  type MemberCore,
+  type MemberPorts,
+} from "../../src/server/index.js";
 import { SimpleTokens } from "../../src/state/auth/index.js";
 import { SimulatedEdge } from "./edge.js";
 import type { SimulatedMember } from "./member.js";
@@ -28,6 +34,7 @@ export class MemberProcess {
   readonly flusher: Thread;
   readonly clock: MemberClock;
   readonly storage: SimulatedStorage;
+  readonly alarmBoard = new AlarmBoard().memory;
   readonly edge = new SimulatedEdge(this);
   readonly peers = new SimulatedPeers(this);
   readonly requireLeader = new RequireLeaderChecker(this);
@@ -35,6 +42,8 @@ export class MemberProcess {
   core: MemberCore | null = null;
   /** Null until the member accepts calls. */
   dispatcher: Dispatcher | null = null;
+  /** The highest revision in any response that the process has sent to a key-value client. */
+  servedRevision = 0;
   readonly #offline = new OfflineSwitch(this.edge, silentLogger);
   #server: EtcdServer | null = null;
 
@@ -86,6 +95,7 @@ export class MemberProcess {
     this.core = server.core;
     this.#startChecks(server.core.raft.node);
     this.member.started();
+    if (this.member.world.scenario.authenticates === true) await requireAuth(server, "password");
     await server.core.acceptsCalls;
     this.dispatcher = new Dispatcher(server, this.edge, {
       requestLog: new RequestLog({ logger, logsDebug: false, slowAfterMs: Infinity }),
@@ -111,6 +121,7 @@ export class MemberProcess {
       clock,
       prng: world.raftRandom.prng,
       tokens: new SimpleTokens(1000 * config.authTokenTtl, clock.nowMs),
+      alarmBoard: this.alarmBoard,
       network: this.peers,
       sendReplies: this.edge.sendReplies,
       openStorage: (hooks) => this.storage.open(hooks),
@@ -153,6 +164,8 @@ export class MemberProcess {
     this.dispatcher?.stateChanged();
     this.requireLeader.stateChanged();
     trace?.leads(member, core.isLeader ? core.term : 0);
+    if (core.isDiverged && !member.world.members.some(({ hasDiverged }) => hasDiverged))
+      member.world.fail("no false divergence", member.name);
     if (!core.isLeader) return;
     checker.leads(member, core.raft.node.term);
     leaseChecks.promoted(member, core.term, this.appliedIndex);

@@ -81,7 +81,7 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
   "ticks skipped after a pause": at("server/member/ticker", "nowMs : this.#dueMs"),
   "leader's exit reported": at("server/member/member-core", "this.raft.node.leaderExited("),
   "entries applied ahead of the WAL": at("server/raft/raft-loop", "this.#commitLimit = limit;"),
-  "sick leader hands over": at("server/withdrawal/withdrawal", 'logger.warn("transferring leadership'),
+  "sick leader hands over": at("server/cluster/leader-transfer", 'logger.warn("transferring leadership'),
   "quiet WAL polled": at("server/raft/wal-writes", "this.#wal.poll();"),
   "apply thread's mailbox full": at("server/requests/apply-channel", "this.#held.push("),
   "progress found while polling for lease events": at("server/requests/apply-channel", "queueMicrotask("),
@@ -101,6 +101,12 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
   ),
   "state samples discarded after a snapshot": at("apply/maintenance/state-sampler", "this.#samples.clear();"),
   "member withdraws from service": at("server/withdrawal/withdrawal", 'logger.warn("withdrew from service'),
+  "member goes offline": at("server/withdrawal/withdrawal", 'logger.error("closing the client'),
+  "leader yields to a priority": at("server/priority/leader-priority", 'logger.info("transferring leadership'),
+  "write leaves the write queue": at("api/grpc/write-queue", "this.#isReleasing = true;"),
+  "call waits for its token": at("api/grpc/dispatcher", "this.#authorizer.holdForToken(serve);"),
+  "call waits for a rate limit": at("api/grpc/call-throttle", "queue.push("),
+  "put rejected by containment": at("server/disk/containment", "this.#rejected.value++;"),
   "defragmentation finished": at("apply/maintenance/defragmenter", 'logger.info("finished defragment");'),
 };
 

@@ -4,12 +4,42 @@
  * sectors survive a crash) derives from `seed`.
  */
 import type { ApplyLimits } from "../../src/apply/index.js";
+import type { Config } from "../../src/platform/config/index.js";
 import type { MemberLimits } from "../../src/server/index.js";
 import type { FaultPoint } from "./simulated-wal.js";
 import type { Congestion, NetworkConditions } from "./network.js";
 
 /** Special member number that refers to whichever member is leader when the fault starts. */
 export const leader = -1;
+/** Special member number that refers to the member that has joined last. */
+export const newest = -2;
+
+export type MemberFlags = Partial<Config>;
+
+/** A command that the operator sends to `member`. `target` is the number of the affected member. */
+export type OperatorCommand = {
+  readonly atMs: number;
+  readonly member: number;
+  readonly interruptAfterMs?: number;
+  readonly repeatAfterMs?: number;
+  /** Faults that start `atMs` after the member that the command adds. */
+  readonly onJoin?: readonly Fault[];
+} & (
+  | { readonly kind: "addMember"; readonly learner: boolean; readonly promotes?: true }
+  | {
+      readonly kind: "removeMember" | "updateMember" | "promoteMember" | "abandon" | "moveLeader";
+      readonly target: number;
+    }
+  | {
+      readonly kind: "replaceMember";
+      readonly target: number;
+      /** The member whose URL the new one gets. Unless that is `target`, it is a mistake. Default: a new URL. */
+      readonly urlOf?: number;
+      /** Faults that start `atMs` after the members have applied `count` more ConfChangeV2 entries in all. */
+      readonly triggered?: { readonly count: number; readonly faults: readonly Fault[] };
+    }
+  | { readonly kind: "defragment" | "drain" | "undrain" }
+);
 
 export type Fault =
   /** Kills the process: immediately or, if `point` is set, the `count`th time that it reaches that point. */
@@ -97,23 +127,17 @@ export type Fault =
       readonly wallMs: number;
     }
   | { readonly kind: "clockRate"; readonly atMs: number; readonly member: number; readonly rate: number }
-  /** The operator sends a membership change to `member`. `target` is the number of the affected member. */
-  | { readonly kind: "addMember"; readonly atMs: number; readonly member: number; readonly learner: boolean }
+  /** Other programs leave only `bytes` of the member's disk. */
   | {
-      readonly kind: "removeMember" | "updateMember" | "promoteMember" | "moveLeader";
+      readonly kind: "fullDisk";
       readonly atMs: number;
       readonly member: number;
-      readonly target: number;
+      readonly forMs: number;
+      readonly bytes: number;
     }
-  /** The operator replaces the voter `target`, or the leader. */
-  | {
-      readonly kind: "replaceMember";
-      readonly atMs: number;
-      readonly member: number;
-      readonly target: number;
-      /** Faults that start `atMs` after the members have applied `count` more ConfChangeV2 entries in all. */
-      readonly triggered?: { readonly count: number; readonly faults: readonly Fault[] };
-    }
+  /** From now on, the samples of the member's state are wrong. It must end up in quarantine. */
+  | { readonly kind: "diverge"; readonly atMs: number; readonly member: number }
+  | OperatorCommand
   /** Tells `observers` that the member's process has exited, although it keeps running. */
   | {
       readonly kind: "falseExit";
@@ -121,7 +145,6 @@ export type Fault =
       readonly member: number;
       readonly observers: readonly number[];
     }
-  | { readonly kind: "defragment"; readonly atMs: number; readonly member: number }
   /** Restarts a removed member. */
   | { readonly kind: "rejoin"; readonly atMs: number };
 
@@ -149,6 +172,8 @@ export interface Operation {
   /** Unique within the run. */
   readonly value: string;
   readonly timeoutMs: number;
+  /** Whether the client cancels the call at its timeout. */
+  readonly cancels?: boolean;
   /** If set, the value is padded to this length. */
   readonly bytes?: number;
   /** For getOld: how many revisions before the newest one seen by any client to read. Default: 0. */
@@ -233,6 +258,16 @@ export interface Scenario {
   readonly autoWithdraw?: boolean;
   /** Value of --strict-reconfig-check. Default: true. */
   readonly strict?: boolean;
+  /** The flags in which each member differs from the settings here, in the order in which the members join. */
+  readonly flags?: readonly MemberFlags[];
+  /** Whether the members enable authentication when they start. */
+  readonly authenticates?: boolean;
+  /** Whether the members relay messages and resend proposals, which they cannot do next to etcd members. */
+  readonly relays?: boolean;
+  /** Whether the members probe each other, which carries the data of the divergence check. */
+  readonly probes?: boolean;
+  /** Whether a quorum heals, and must serve, before the other members do. */
+  readonly healsQuorumFirst?: boolean;
   readonly snapshotCount: number;
   readonly catchupEntries: number;
   /** Size in bytes at which the Raft log is compacted. Default: the server's own limit. */

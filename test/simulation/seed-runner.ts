@@ -2,7 +2,8 @@
 import { fork, type ChildProcess } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
-import type { SeedResult, SeedTask, WorkerTotals } from "./seed-worker.js";
+import type { Coverage } from "./branch-counter.js";
+import type { SeedResult, SeedTask } from "./seed-worker.js";
 
 export interface SeedRun {
   readonly firstSeed: number;
@@ -24,7 +25,8 @@ interface SeedFailure {
   readonly message: string;
 }
 
-export interface SeedSummary {
+/** The coverage is filled in at the end, if `countsBranches` is set. */
+export interface SeedSummary extends Coverage {
   done: number;
   simulatedMs: number;
   cpuMs: number;
@@ -32,8 +34,6 @@ export interface SeedSummary {
   readonly counts: Record<string, number>;
   /** Number of faults that took effect, by kind. */
   readonly faultCounts: Record<string, number>;
-  /** Number of times that each rare branch ran. Filled in at the end, if `countsBranches` is set. */
-  readonly branchCounts: Record<string, number>;
   readonly failures: SeedFailure[];
 }
 
@@ -55,6 +55,7 @@ class SeedRunner {
     counts: {},
     faultCounts: {},
     branchCounts: {},
+    functionCounts: {},
     failures: [],
   };
   readonly #finished: (summary: SeedSummary) => void;
@@ -103,9 +104,10 @@ class SeedRunner {
       this.#next += task.count;
       worker.send(task);
     };
-    worker.on("message", (result: SeedResult | WorkerTotals) => {
+    worker.on("message", (result: SeedResult | Coverage) => {
       if ("branchCounts" in result) {
         addTo(this.#summary.branchCounts, result.branchCounts);
+        addTo(this.#summary.functionCounts, result.functionCounts);
         worker.disconnect();
         return;
       }

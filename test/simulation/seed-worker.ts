@@ -1,7 +1,7 @@
 /** Worker process for seed-runner.ts. It runs the seeds that it receives one at a time and reports each result. */
-import { startCountingBranches } from "./branch-counter.js";
+import { startCountingBranches, type Coverage } from "./branch-counter.js";
 
-const takeBranchCounts = process.argv.includes("--count-branches") ? await startCountingBranches() : null;
+const takeCoverage = process.argv.includes("--count-branches") ? await startCountingBranches() : null;
 const { generateScenario, longRun, shortRun } = await import("./generate-scenario.js");
 const { runScenario } = await import("./run-scenario.js");
 
@@ -25,11 +25,6 @@ export interface SeedResult {
   readonly faultCounts: Readonly<Record<string, number>>;
 }
 
-/** A worker's last message. */
-export interface WorkerTotals {
-  readonly branchCounts: Readonly<Record<string, number>>;
-}
-
 async function runSeed(seed: number, isLong: boolean): Promise<SeedResult> {
   const cpuBefore = process.cpuUsage();
   const { failure, simulatedMs, events, counts, faultCounts } = await runScenario(
@@ -45,7 +40,7 @@ async function runTask({ firstSeed, count, isLong }: SeedTask): Promise<void> {
 }
 
 async function finish(): Promise<void> {
-  process.send!({ branchCounts: (await takeBranchCounts?.()) ?? {} } satisfies WorkerTotals);
+  process.send!((await takeCoverage?.()) ?? ({ branchCounts: {}, functionCounts: {} } satisfies Coverage));
 }
 
 process.on("message", (task: SeedTask | "finish") => void (task === "finish" ? finish() : runTask(task)));

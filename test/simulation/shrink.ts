@@ -10,6 +10,19 @@ import type { Scenario } from "./scenario.js";
 const lists = ["faults", "operations", "leases", "watches", "compactions", "tenantCalls"] as const;
 type List = (typeof lists)[number];
 
+const optionalSettings = [
+  "autoCompaction",
+  "strict",
+  "leaseCheckpointMs",
+  "noticeMs",
+  "unreachableOneIn",
+  "flags",
+  "authenticates",
+  "relays",
+  "probes",
+  "healsQuorumFirst",
+] as const;
+
 const itemsOf = (scenario: Scenario, list: List): readonly { readonly atMs: number }[] => scenario[list] ?? [];
 
 /** The simplest value of each lease and watch field. */
@@ -104,19 +117,13 @@ class Shrinker {
     const best = this.#best;
     await this.#try({ ...best, weather: healthyNetwork });
     await this.#try({ ...this.#best, watchProgressMs: 0 });
-    await this.#without("autoCompaction");
-    await this.#without("strict");
-    await this.#without("leaseCheckpointMs");
-    await this.#without("noticeMs");
-    await this.#without("unreachableOneIn");
+    for (const name of optionalSettings) await this.#without(name);
     for (let members = 1; members < best.members; members++) if (await this.#try({ ...this.#best, members })) break;
     await this.#try({ ...this.#best, operations: this.#best.operations.map((each) => ({ ...each, client: 0 })) });
     for (const change of simplestFields) await this.#simplifyFields(change);
   }
 
-  async #without(
-    name: "autoCompaction" | "strict" | "leaseCheckpointMs" | "noticeMs" | "unreachableOneIn",
-  ): Promise<void> {
+  async #without(name: (typeof optionalSettings)[number]): Promise<void> {
     const { [name]: _left, ...rest } = this.#best;
     if (this.#best[name] !== undefined) await this.#try(rest);
   }

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { packageRoot } from "../../src/platform/base/index.js";
 import { generateScenario, longRun, shortRun } from "./generate-scenario.js";
+import { unreachedModules } from "./module-reach.js";
 import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
 import { renderSvg } from "./render-svg.js";
 import { runScenario } from "./run-scenario.js";
@@ -208,7 +209,10 @@ async function runMany({ count, first, isLong, workers, mayShrink }: Options): P
     onResult: progress(count),
   });
   for (const line of summaryLines(summary)) print(line);
-  const unreached = count >= seedsToReachAll[isLong ? "long" : "short"] ? unreachedBranches(summary.branchCounts) : [];
+  const unreached =
+    count >= seedsToReachAll[isLong ? "long" : "short"]
+      ? [...unreachedBranches(summary.branchCounts), ...unreachedModules(summary.functionCounts)]
+      : [];
   for (const name of unreached) print(`FAILED: never reached: ${name}`);
   // Rerun the first failure of each kind.
   const kinds = new Map(summary.failures.toReversed().map((failure) => [failure.kind, failure]));

@@ -13,6 +13,8 @@ import type { Thread, Timeline } from "./timeline.js";
 const batchBytesMax = 4 << 20;
 /** A sync that takes at least this long counts as slow. */
 const slowMs = 5;
+/** Interval at which a hung disk finds out whether it has been healed. */
+const hungPollMs = 500;
 
 /** A disk's current behavior. */
 export interface DiskBehavior {
@@ -133,11 +135,12 @@ class SimulatedWal implements WalHandle {
   /** Calls `run` after about `meanMs`, or once the disk stops hanging. */
   #later(meanMs: number, run: () => void): void {
     const { timeline, writer, random, behavior, noteFault } = this.#dependencies;
-    writer.run(random.around(meanMs), () => {
+    const attempt = (): void => {
       if (timeline.now >= behavior.hungUntil) return run();
       noteFault("disk hung");
-      writer.run(behavior.hungUntil - timeline.now, run);
-    });
+      writer.run(Math.min(behavior.hungUntil - timeline.now, hungPollMs), attempt);
+    };
+    writer.run(random.around(meanMs), attempt);
   }
 
   #write(records: Uint8Array, token: number): void {

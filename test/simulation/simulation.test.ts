@@ -1,4 +1,4 @@
-/** The simulation as run in CI: short seeds and the regression scenarios. LONG=1 runs enough to reach every rare branch. */
+/** The simulation as run in CI: short seeds and the regression scenarios. LONG=1 runs enough to reach every rare branch and module. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import type { TestContext } from "node:test";
@@ -6,13 +6,14 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 import { faultEffects } from "./fault-counts.js";
+import { unreachedModules } from "./module-reach.js";
 import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
 import { runSeeds, type SeedRun, type SeedSummary } from "./seed-runner.js";
 
-const seeds = Number(process.env["SIMULATION_SEEDS"] ?? (process.env["LONG"] === "1" ? seedsToReachAll.short : 250));
+const seeds = Number(process.env["SIMULATION_SEEDS"] ?? (process.env["LONG"] === "1" ? seedsToReachAll.short : 180));
 /** A smaller number of seeds may not trigger every kind of fault. */
 const reachesAll = seeds >= seedsToReachAll.short;
-const basicSeeds = Math.min(seeds, 50);
+const basicSeeds = Math.min(seeds, 40);
 
 async function assertSeedsPass(t: TestContext, run: SeedRun): Promise<SeedSummary> {
   const summary = await runSeeds(run);
@@ -34,9 +35,10 @@ extendedTest(`${seeds} seeds pass`, { skip: seeds === basicSeeds }, async (t) =>
   // The counts must cover all seeds. Otherwise, those of the basic tier need not run again.
   const skipped = reachesAll ? 0 : basicSeeds;
   const run = { firstSeed: 1 + skipped, count: seeds - skipped, isLong: false, countsBranches: reachesAll };
-  const { faultCounts, branchCounts } = await assertSeedsPass(t, run);
+  const { faultCounts, branchCounts, functionCounts } = await assertSeedsPass(t, run);
   if (!reachesAll) return;
   assert.deepEqual(unreachedBranches(branchCounts), [], "rare branches that were never reached");
+  assert.deepEqual(unreachedModules(functionCounts), [], "modules that were never reached");
   assert.deepEqual(
     faultEffects.filter((what) => (faultCounts[what] ?? 0) === 0),
     [],

@@ -25,12 +25,7 @@ const quiet: Scenario = {
   operations: [],
 };
 
-function worldWith(changes: Partial<Scenario>): World {
-  const world = new World({ ...quiet, ...changes });
-  // The members' startup continues only after the first event.
-  world.timeline.at(0, () => {});
-  return world;
-}
+const worldWith = (changes: Partial<Scenario>): World => new World({ ...quiet, ...changes });
 
 async function assertPasses(world: World): Promise<Outcome["counts"]> {
   const { failure, counts } = await world.run();

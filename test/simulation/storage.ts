@@ -47,6 +47,7 @@ export class SimulatedStorage {
     const { wal, log, apply, ready } = await (isNew ? this.#create(hooks) : this.#recover(hooks));
     this.apply = apply;
     this.loadedIndex = ready.consistentIndex;
+    member.world.checker.reached(member, ready.consistentIndex);
     this.#observe(wal, apply);
     return {
       isNew,
@@ -127,7 +128,7 @@ export class SimulatedStorage {
   }
 
   #startApply(hooks: StorageHooks, mark: InstallMark): ReturnType<typeof ApplyClient.start> {
-    const { member, clock } = this.#process;
+    const { member, clock, alarmBoard } = this.#process;
     const init = {
       ...applySettings(member.config),
       ...member.identity,
@@ -135,6 +136,7 @@ export class SimulatedStorage {
       snapshotDir: "",
       methods: methodPaths,
       mark,
+      alarmBoard,
       // Scenarios scale the election timeout, but not their leases.
       leaseTtlMin,
       verifies: true,

@@ -105,6 +105,10 @@ export class Thread {
     return this.#alive;
   }
 
+  get isPaused(): boolean {
+    return this.#timeline.now < this.#pausedUntil;
+  }
+
   kill(): void {
     this.#alive = false;
   }
@@ -121,7 +125,7 @@ export class Thread {
 
   /** Schedules each deferred task as a separate event, if the pause is over. */
   #release(): void {
-    if (this.#timeline.now < this.#pausedUntil) return;
+    if (this.isPaused) return;
     for (const run of this.#held.splice(0)) this.#timeline.after(0, () => this.#runTask(run));
   }
 
@@ -152,7 +156,7 @@ export class Thread {
 
   #runTask(run: () => void): void {
     if (!this.#alive) return;
-    if (this.#timeline.now < this.#pausedUntil) {
+    if (this.isPaused) {
       this.#held.push(run);
       return;
     }

@@ -1,15 +1,18 @@
 /**
  * One simulation run: the members, network, clients and faults of a scenario, on one timeline. In the first phase,
- * faults are injected. They then heal, and all outstanding requests must complete (liveness). At the end, all members
+ * faults are injected. They then heal, possibly on a quorum first, and all outstanding requests must complete (liveness). At the end, all members
  * must have equal state and the clients' history must be linearizable.
  */
 import { EntryType } from "../../src/platform/base/index.js";
 import { makeConfig, type Config, type OptionName } from "../../src/platform/config/index.js";
-import { clusterIdOf, memberIdOf, type Member } from "../../src/state/membership/index.js";
+import { clusterIdOf, memberIdOf, replacementOf, type Member } from "../../src/state/membership/index.js";
+import { AlarmType, type AlarmRequest } from "../../src/proto/index.js";
 import type { Message, Outcome as RaftOutcome } from "../../src/raft/index.js";
 import { requestTimeoutMs } from "../../src/server/index.js";
 import { lmdbBackendDefaults, smallBuckets } from "../../src/storage/backend/index.js";
 import { checkAllKeys } from "./all-keys.js";
+import { AuthClients } from "./auth-clients.js";
+import { QuorumLiveness } from "./quorum-liveness.js";
 import { Random } from "./random.js";
 import { Checker, SimulationFailure } from "./checker.js";
 import { Clients } from "./clients.js";
@@ -37,6 +40,9 @@ const backlogMs = 10_000;
 const startedMs = 100;
 /** Time within which a new write must succeed on every member. */
 const writeMs = 30_000;
+const retryMs = 100;
+/** Time within which a diverged member must have compared its state with its peers'. */
+const quarantineMs = 30_000;
 /** Time within which watchers must receive all events and members must finish compacting. */
 const catchUpMs = 15_000;
 /** Extra time allowed for a lease to expire after its TTL. */
@@ -58,6 +64,7 @@ export class World {
   readonly scenario: Scenario;
   readonly timeline = new Timeline();
   readonly config: Config;
+  readonly clusterId: bigint;
   readonly founders: readonly Member[];
   /** All members, in the order in which they joined. */
   readonly members: SimulatedMember[];
@@ -84,8 +91,7 @@ export class World {
   /** Number of snapshots that members have installed. */
   installs = 0;
   #failure: SimulationFailure | null = null;
-  #undecided = 0;
-  #hasWritten = false;
+  #finalWrites = 0;
   /** Number of forwarded proposals that a leader has dropped as overloaded since the faults healed. */
   #droppedProposals = 0;
 
@@ -102,14 +108,16 @@ export class World {
     ];
     this.config = configOf(scenario);
     this.founders = Array.from({ length: scenario.members }, (_, i) => founder(i));
-    const clusterId = clusterIdOf(this.founders.map(({ id }) => id));
-    this.members = this.founders.map(({ id, name }) => new SimulatedMember(this, name, { memberId: id, clusterId }));
+    this.clusterId = clusterIdOf(this.founders.map(({ id }) => id));
+    this.members = this.founders.map((each, i) => new SimulatedMember(this, i, each));
     for (const member of this.members) this.#byId.set(member.id, member);
     this.checker = new Checker(() => this.members);
     this.checker.bootstrapIndex = this.founders.length;
     this.checker.proposed = ({ id }, entry) =>
       this.leaseChecks.proposed(this.memberOf(id)!, entry, this.checker.leaderOf(entry.term));
     this.checker.committed = (index, term) => this.leaseChecks.committed(index, term);
+    this.checker.jointChangeProposed = ({ id }) => this.#checkSwap(this.memberOf(id)!);
+    this.checker.oracle.alarmRaised = (request) => this.#checkAlarm(request);
     this.network.conditions = scenario.weather;
     this.clients = new Clients(this, scenario.operations);
     this.faults = new FaultInjector(this);
@@ -161,6 +169,23 @@ export class World {
     if (outcome === "overloaded" && this.healed) this.#droppedProposals++;
   }
 
+  /** Checks that a leader exchanges a voter only for a member that has applied the Raft log, and reaches the leader. */
+  #checkSwap(leader: SimulatedMember): void {
+    const replacement = replacementOf(new Map(this.checker.membership.map((member) => [member.id, member])));
+    if (replacement?.stage !== "catchingUp") return;
+    const successor = this.memberOf(replacement.newId)!;
+    if (!this.checker.hasAppliedOwnAddition(successor.id) || !this.network.hasDelivered(successor, leader))
+      this.fail("a successor is ready to vote", `${leader.name} swaps a voter for ${successor.name}`);
+  }
+
+  /** Checks that an alarm has a cause: the member's quota, or full disks in every quorum. */
+  #checkAlarm({ alarm, memberID }: AlarmRequest): void {
+    const { name, hadQuota } = this.memberOf(memberID)!;
+    const hasSpace = !hadQuota && this.checker.hasAlwaysBeenQuorum((id) => this.memberOf(id)?.hasBeenFull !== true);
+    if (alarm !== AlarmType.NOSPACE || hasSpace) this.fail("no false alarm", `alarm ${alarm} for ${name}`);
+    this.faultCounts.note("NOSPACE raised");
+  }
+
   /** Checks that the last event has left no message in a queue, where it would wait for an unrelated event. */
   #checkFlushed(): void {
     for (const { name, process } of this.members) {
@@ -191,7 +216,6 @@ export class World {
       refusals,
       elections: checker.elections,
       entries: checker.committedIndex,
-      undecided: this.#undecided,
       ...this.leaseClients.counts,
       renewed: this.leaseChecks.renewed,
       expired: this.leaseChecks.expired,
@@ -206,22 +230,31 @@ export class World {
     // Continue in a microtask, so that `settled` waits for all microtasks regardless of the caller's context.
     await settled();
     for (const member of this.members) member.start();
+    await settled();
     this.clients.start();
     const { leases = [], watches = [], compactions = [], tenantCalls = [] } = this.scenario;
     this.leaseClients.schedule(leases, compactions);
     this.watchClients.schedule(watches);
     scheduleTenantCalls(this, tenantCalls);
+    if (this.scenario.authenticates === true) new AuthClients(this).start();
     this.faults.schedule();
     await this.#until(this.scenario.durationMs, () => false);
+    this.faults.end();
+    this.operator.startReconciling();
+    await settled();
+    if (this.scenario.healsQuorumFirst === true) await new QuorumLiveness(this).check();
     this.#heal();
     // Members that were down may know of members that no other member knows of.
     await this.#until(this.timeline.now + startedMs, () => false);
     await this.#finishRequests();
-    await this.#writeEverywhere();
+    await this.expect("a diverged member is quarantined", quarantineMs, () =>
+      this.members.every(({ hasDiverged, process }) => !hasDiverged || process?.core?.isQuarantined === true),
+    );
+    await this.expectWrites("liveness: a new write succeeds", () => true);
     await this.#checkLeasesExpire();
-    await this.#expect("liveness: watchers see everything", catchUpMs, () => this.watchClients.done);
-    await this.#expect("liveness: members converge", convergeMs, () => this.#converged());
-    await this.#expect("equal state", catchUpMs, () => this.#areEqual());
+    await this.expect("liveness: watchers see everything", catchUpMs, () => this.watchClients.done);
+    await this.expect("liveness: members converge", convergeMs, () => this.#converged());
+    await this.expect("equal state", catchUpMs, () => this.#areEqual());
     await this.#checkKeys();
     await this.#checkStableLeader();
     this.#checkHistory();
@@ -242,22 +275,22 @@ export class World {
   }
 
   /** Runs events until `done` returns true, and fails after `withinMs` plus `extraMs`, which may increase. */
-  async #expect(kind: string, withinMs: number, done: () => boolean, extraMs = (): number => 0): Promise<void> {
+  async expect(kind: string, withinMs: number, done: () => boolean, extraMs = (): number => 0): Promise<void> {
     const endMs = this.timeline.now + withinMs;
     do {
       if (done() || (await this.#until(endMs + extraMs(), done))) return;
     } while (this.timeline.now < endMs + extraMs());
-    this.fail(kind, `not reached within ${withinMs + extraMs()} ms after all faults healed: ${this.#describe()}`);
+    this.fail(kind, `not reached within ${withinMs + extraMs()} ms: ${this.#describe()}`);
   }
 
   #describe(): string {
     const watches = this.watchClients.describe();
     const members = this.members
-      .map(({ name, process, stoppedOnCorruption, up }) => {
+      .map(({ name, process, stoppedOnCorruption, up, isFrozen }) => {
         if (stoppedOnCorruption) return `${name} corrupt`;
         if (process === null || !up) return `${name} down`;
         const { term, commitIndex, leader } = process.core!;
-        const open = `${process.edge.openCalls} calls open`;
+        const open = `${process.edge.openCalls} calls open, ${process.core!.withdrawal.health.state}${isFrozen ? ", not healed" : ""}`;
         return `${name} term ${term} leader ${this.memberOf(leader)?.name ?? "none"} commit ${commitIndex} applied ${process.appliedIndex} ${open}`;
       })
       .join("; ");
@@ -268,43 +301,43 @@ export class World {
   #heal(): void {
     this.trace?.note(null, "heal");
     this.healed = true;
-    this.faults.end();
     this.network.heal();
     this.clients.dropOperationsBefore(this.timeline.now - backlogMs);
-    this.operator.startReconciling();
-    for (const member of this.members) {
-      Object.assign(member.behavior, healthyDisk);
-      member.disk.misdirectNext = false;
-      member.applyTurnMs = 0.05;
-      member.clock.changeRate(this.timeline.now, 1);
-      member.pendingCrash = null;
-      member.process?.main.resume();
-      member.process?.applier.resume();
-      member.start();
-    }
+    for (const member of this.members) member.heal();
   }
 
   /**
    * Waits for the clients' remaining operations. A tiny `unappliedBytesMax` does not heal, and a single client can reach
    * it between two progress reports of the apply thread. The leader then drops a forwarded proposal, whose client waits
-   * for the request timeout. A leader that accepts nothing at all fails `#writeEverywhere`, which gets no extra time.
+   * for the request timeout. A leader that accepts nothing at all fails `expectWrites`, which gets no extra time.
    */
   async #finishRequests(): Promise<void> {
     const done = (): boolean =>
       this.clients.done && this.members.every(({ process }) => process === null || process.edge.openCalls === 0);
     const timeouts = (): number => Math.min(this.#droppedProposals, this.scenario.operations.length);
-    await this.#expect("liveness: requests finish", finishMs, done, () => timeouts() * requestTimeoutMs(this.config));
+    await this.expect("liveness: requests finish", finishMs, done, () => timeouts() * requestTimeoutMs(this.config));
   }
 
-  async #writeEverywhere(): Promise<void> {
+  /** Checks that a new write succeeds on each member for which `mustServe` is true, and that no alarm remains. */
+  async expectWrites(
+    kind: string,
+    mustServe: (member: SimulatedMember, hasAnyServed: boolean) => boolean,
+  ): Promise<void> {
     const missing = new Set(this.members);
-    this.members.forEach((member, i) => this.#writeAt(i, 0, () => missing.delete(member)));
-    // A membership change that is still in flight may yet remove a member.
+    const count = missing.size;
+    // A membership change that is still in flight may yet remove or promote a member.
     const isMissing = (member: SimulatedMember): boolean =>
-      missing.has(member) && this.#isActive(member) && !member.rejectsWrites;
+      missing.has(member) && mustServe(member, missing.size < count) && !member.rejectsWrites && this.isActive(member);
+    const write = (member: SimulatedMember): void => {
+      const retry = (): void => this.timeline.after(retryMs, () => write(member));
+      if (isMissing(member) && member.isListening)
+        this.#writeAt(member, (success) => (success ? missing.delete(member) : retry()));
+      else if (missing.has(member)) retry();
+    };
+    for (const member of missing) write(member);
     const withinMs = writeMs + this.#backlog() * (lmdbBackendDefaults.batchIntervalMs + healthyDisk.flushMs);
-    await this.#expect("liveness: a new write succeeds", withinMs, () => !this.members.some(isMissing));
-    this.#hasWritten = true;
+    await this.expect(kind, withinMs, () => !this.members.some(isMissing) && this.checker.oracle.noSpaceIds.size === 0);
+    missing.clear();
   }
 
   /**
@@ -315,32 +348,28 @@ export class World {
   #backlog(): number {
     const { committedIndex } = this.checker;
     const behind = (member: SimulatedMember): number => committedIndex - (member.process?.appliedIndex ?? 0);
-    return Math.max(0, ...this.members.filter((member) => this.#isActive(member)).map(behind));
+    return Math.max(0, ...this.members.filter((member) => this.isActive(member)).map(behind));
   }
 
-  #writeAt(member: number, attempt: number, done: () => void): void {
-    if (!this.#isActive(this.members[member]!)) return;
-    const value = `final-${member}-${attempt}`;
+  #writeAt(at: SimulatedMember, done: (success: boolean) => void): void {
+    const member = this.members.indexOf(at);
     const fields = { atMs: 0, client: -1, keys: [`final-${member}`], timeoutMs: 8000, needsLeader: member % 2 === 1 };
-    this.clients.perform({ ...fields, member, kind: "put", value }, (success) => {
-      if (success) done();
-      else if (!this.#hasWritten) this.timeline.after(200, () => this.#writeAt(member, attempt + 1, done));
-    });
+    this.clients.perform({ ...fields, member, kind: "put", value: `final-${this.#finalWrites++}` }, done);
   }
 
   #converged(): boolean {
     const { committedIndex } = this.checker;
     return this.members.every((member) => {
       const { up, process, backend } = member;
-      if (!this.#isActive(member)) return true;
+      if (!this.isActive(member)) return true;
       if (!up || process!.core!.cluster.view.replacement !== null) return false;
       return process!.appliedIndex === committedIndex && backend.flushedIndex === committedIndex;
     });
   }
 
-  /** Returns whether the member is neither corrupt nor removed. */
-  #isActive({ stoppedOnCorruption, removed, id }: SimulatedMember): boolean {
-    if (stoppedOnCorruption || removed) return false;
+  /** Returns whether the member is not corrupt, diverged or removed. */
+  isActive({ stoppedOnCorruption, hasDiverged, removed, id }: SimulatedMember): boolean {
+    if (stoppedOnCorruption || hasDiverged || removed) return false;
     return this.members.every(({ process }) => process?.core?.cluster.view.removed.has(id) !== true);
   }
 
@@ -349,30 +378,35 @@ export class World {
    * itself.
    */
   #agreeOnLeader(): boolean {
-    const active = this.members.filter((member) => this.#isActive(member));
+    const active = this.members.filter((member) => this.isActive(member));
     const leaders = new Set(active.map(({ process }) => process?.core?.leader ?? 0n));
     return active.length === 0 || (leaders.size === 1 && active.some(({ id }) => leaders.has(id)));
   }
 
-  /** Checks that the leader does not change while there are no faults. */
+  /** Checks that the leader does not change while there are no faults, except to a member with a higher priority. */
   async #checkStableLeader(): Promise<void> {
-    await this.#expect("liveness: members converge", convergeMs, () => this.#agreeOnLeader());
+    const agreement = (): Promise<void> =>
+      this.expect("liveness: members converge", convergeMs, () => this.#agreeOnLeader());
+    await agreement();
     // Compare only the newest term, because a member that was added late may start during the check.
     const newestTerm = (): number => {
-      const members = this.members.filter((member) => this.#isActive(member));
+      const members = this.members.filter((member) => this.isActive(member));
       return Math.max(...members.map(({ process }) => process?.core?.term ?? 0));
     };
     const before = newestTerm();
+    const { leaderPriority } = this.leader.config;
     await this.#until(this.timeline.now + 3 * this.config.electionTimeout, () => false);
     const after = newestTerm();
-    if (after !== before) this.fail("liveness: the leader stays", `term ${before}, then ${after}`);
+    await agreement();
+    if (after !== before && this.leader.config.leaderPriority <= leaderPriority)
+      this.fail("liveness: the leader stays", `term ${before}, then ${after}`);
   }
 
   /** Returns whether all members store byte-identical data, which must hold once they have all finished compacting. */
   #areEqual(): boolean {
     // Reading a corrupt backend in full, as HashKV does, must detect the corruption.
-    for (const member of this.members) if (member.storeCorruption !== null && this.#isActive(member)) readAll(member);
-    const [first, ...others] = this.members.filter((member) => this.#isActive(member));
+    for (const member of this.members) if (member.storeCorruption !== null && this.isActive(member)) readAll(member);
+    const [first, ...others] = this.members.filter((member) => this.isActive(member));
     if (first === undefined) return true;
     const expected = backendDigest(first.backend, smallBuckets);
     return others.every(
@@ -383,9 +417,9 @@ export class World {
 
   async #checkKeys(): Promise<void> {
     let isDone = false;
-    const active = this.members.filter((member) => this.#isActive(member));
+    const active = this.members.filter((member) => this.isActive(member));
     checkAllKeys(this, active, () => (isDone = true));
-    await this.#expect("liveness: all keys are read", catchUpMs, () => isDone);
+    await this.expect("liveness: all keys are read", catchUpMs, () => isDone);
   }
 
   /** Checks that all leases expire on time now that no client renews them. */
@@ -393,12 +427,12 @@ export class World {
     const { leases } = this.checker.oracle;
     const ttlMax = Math.max(0, ...[...leases.values()].map(({ ttl }) => ttl));
     const withinMs = 1000 * ttlMax + 2 * this.config.electionTimeout + expirySlackMs;
-    await this.#expect("liveness: leases end", withinMs, () => leases.size === 0);
+    await this.expect("liveness: leases end", withinMs, () => leases.size === 0);
   }
 
   #checkHistory(): void {
     const verdict = checkKvHistory(this.clients.history);
-    if (verdict.result === "undecided") this.#undecided++;
+    if (verdict.result === "undecided") this.fail("linearizability is decided", "the search has reached its limit");
     if (verdict.result !== "violation") return;
     const show = (calls: readonly Call<KvCall>[]): string => calls.slice(-5).map(describeCall).join("; ");
     this.fail("linearizability", `after ${show(verdict.order)} none of ${show(verdict.stuck)} can be next`);

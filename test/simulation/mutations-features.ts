@@ -1,0 +1,86 @@
+/** Mutations of the features around the consensus core. Most bring back a bug that the server once had. */
+import { edit, type Mutation } from "./mutation.js";
+
+export const featureMutations: readonly Mutation[] = [
+  {
+    name: "a full member serves frozen reads",
+    rule: "a member that has fallen behind for lack of space serves nothing",
+    edits: [edit("server/withdrawal/health", "if (isOffline(current, seen))", "if (false)")],
+  },
+  {
+    name: "a silent peer counts as full",
+    rule: "NOSPACE needs the reports of full members in every quorum",
+    edits: [edit("server/withdrawal/withdrawal", 'health !== "full"', 'health !== "full" && health !== "unreachable"')],
+  },
+  {
+    name: "a late NOSPACE alarm is never cleared",
+    rule: "a member clears its alarm when it has disk space again",
+    edits: [edit("server/cluster/publisher", " && this.#nowMs > this.#alarmDueMs", "")],
+    test: { file: "src/server/cluster/publisher", name: "becomes active late" },
+  },
+  {
+    name: "a replacement swaps for a member that has only stored entries",
+    rule: "a successor has applied the Raft log, and reaches the voters directly",
+    edits: [
+      edit(
+        "server/cluster/replacer",
+        "readiness.check(",
+        '((member, done) => done(member.name === "" ? "start" : null))(',
+      ),
+    ],
+  },
+  {
+    name: "a repeated replacement accepts any member at its URL",
+    rule: "a replacement reports only its own new member",
+    edits: [edit("server/cluster/replacements", "found?.id === id ?", "removed.has(oldId) || found?.id === id ?")],
+  },
+  {
+    name: "each member applies its own --max-learners",
+    rule: "no local setting decides what a committed entry does",
+    edits: [edit("state/membership/membership-store", "context?.maxLearners ?? ", "")],
+  },
+  {
+    name: "a read replica prevents a replacement",
+    rule: "a successor does not count toward --max-learners",
+    edits: [edit("server/cluster/replacements", "Math.max(learnersMax, view.members.size + 1)", "learnersMax")],
+  },
+  {
+    name: "abandoning removes a successor that has become a voter",
+    rule: "abandoning a replacement never removes both members",
+    edits: [edit("state/membership/membership-store", "context?.onlyIfLearner &&", "false &&")],
+    test: { file: "src/state/membership/membership-store", name: "a conditional removal" },
+  },
+  {
+    name: "only a joint configuration sends the commit hint",
+    rule: "a quorum of the new voters can elect a leader after a promotion",
+    test: { file: "test/scenario/configurations", name: "promotion is committed" },
+    edits: [
+      edit(
+        "raft/candidate",
+        "committed: member.log.committed",
+        "...(configuration.isJoint && { committed: member.log.committed })",
+      ),
+    ],
+  },
+  {
+    name: "a resent proposal is accepted twice",
+    rule: "a write takes effect at most once",
+    edits: [edit("peer/numbered-proposals", " || number < this.#expected || this.#accepted.has(number)", "")],
+  },
+  {
+    name: "a caller keeps its first permissions",
+    rule: "a revoked permission stops working",
+    edits: [
+      edit(
+        "apply/requests/authorizer",
+        "this.#rights = this.#auth.rightsOf(identity.user);",
+        "this.#rights = identity.rights ??= this.#auth.rightsOf(identity.user);",
+      ),
+    ],
+  },
+  {
+    name: "a drain succeeds before the leader has handed over",
+    rule: "a command that reports success has had its effect",
+    edits: [edit("server/withdrawal/withdrawal", "if (this.#isDrained && !raft.isLeader)", "if (this.#isDrained)")],
+  },
+];
