@@ -77,6 +77,11 @@ test("a downgrade lowers the cluster version by one minor version, and ends when
   assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0" }), "downgrade ends");
 });
 
+test("a member that does not respond keeps a downgrade from lowering the cluster version, and from ending", () => {
+  assert.equal(firstProposal({ cluster: "3.7.0", others: ["3.7.5", null], target: "3.6.0" }), null);
+  assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0", null], target: "3.7.0" }), null);
+});
+
 test("a leader that may have been replaced during a pause decides nothing", () => {
   assert.equal(firstProposal({ cluster: null, others: [null], isLeaderInDoubt: true }), null);
   assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0", isLeaderInDoubt: true }), null);
