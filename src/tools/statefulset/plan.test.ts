@@ -63,6 +63,11 @@ test("a rollout counts the voters that have no pod, also without the member list
   assert.equal(plan(1, "V", { members: outside(true) }), "evict 0");
 });
 
+test("a started pod is not taken for the sole member because no probe has succeeded", () => {
+  assert.equal(plan(1, "VVV", { ready: new Map(), members: null }), "wait");
+  assert.equal(plan(1, "x", { members: null }), "delete 0");
+});
+
 test("a cluster grows by one learner at a time, once all pods run", () => {
   assert.equal(plan(5, "VVVnn", current), "add 3");
   assert.equal(plan(5, "VVVVn", current), "add 4");

@@ -123,6 +123,8 @@ function nextRestart(observed: Observation, pods: readonly Pod[], isAvailable: b
 
 /** A sole member counts as dispensable, because it could otherwise never be upgraded. */
 function canSpare({ wanted, ready, members }: Observation, pods: readonly Pod[], name: string): boolean {
+  // Only a ready member reports the size of the cluster, which exceeds `wanted` during a shrink.
+  if (ready.size === 0) return false;
   const voters =
     members?.filter(({ isLearner }) => !isLearner).length ??
     Math.max(wanted.length, ...Array.from(ready.values(), ({ memberCount }) => memberCount));
