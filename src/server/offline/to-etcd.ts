@@ -2,7 +2,7 @@
  * Builds etcd's files from those of a stopped etcd-ts member, which are only read. The member keeps its identity, as in
  * from-etcd.ts; entries that the database lacks are in the new WAL.
  */
-import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { quotaBytesOf } from "../../apply/index.js";
@@ -43,6 +43,7 @@ export async function stageForEtcd(
   { quotaBackendBytes = notedQuota(from.paths), onUnknownQuota }: QuotaPolicy,
 ): Promise<Converted> {
   checkNotMarkedLost(from.paths);
+  if (existsSync(from.paths.quarantineMark)) throw new RestoreError(quarantined);
   const { identity, log } = await readMemberLog(from);
   checkEnvironment(from.paths.dbPath);
   const { snapDir, walDir, dbPath } = memberPaths(staging.dataDir, staging.walDir);
@@ -101,6 +102,11 @@ function requireQuota(neededBytes: number, quotaBytes: number): void {
 const unappliedTenantEntries =
   "the WAL has entries that the database has not applied, and tenant settings decide their outcome: start the member " +
   "and stop it with SIGTERM, or delete the settings first";
+
+const quarantined =
+  "this member is quarantined, because its data differs from its cluster's, which etcd would not notice. Decide which " +
+  "side to keep (docs/divergence.md#recover): replace this member, or continue from it with --force-new-cluster and " +
+  "convert it afterwards. Nothing was changed";
 
 const unfinishedReplacement =
   "a member is being replaced, which etcd cannot continue: start this member, wait until `etcdctl member list` shows " +
