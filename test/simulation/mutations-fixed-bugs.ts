@@ -142,7 +142,7 @@ export const fixedBugMutations: readonly Mutation[] = [
     edits: [
       edit(
         "server/divergence/history",
-        'own.identity.some((id) => peer.identity.includes(id)) ? "same" : "different"',
+        'sharesRequest || sharesId(own.identity, peer.formerIdentity) ? "same" : "unrelated"',
         '"same"',
       ),
     ],

@@ -15,6 +15,8 @@ export interface StateFiles {
 export const systemFiles: StateFiles = {
   read: (path) => readFileSync(path),
   async write(path, content) {
+    // An interrupted tool that ran as root may have left a file that this process cannot open.
+    await rm(`${path}.tmp`, { force: true });
     await writeFile(`${path}.tmp`, content, { mode: 0o600, flush: true });
     await rename(`${path}.tmp`, path);
     await syncDirectory(dirname(path));

@@ -11,6 +11,8 @@ export interface Claim {
   readonly directoryId: string;
   /** See `HistoryFile.identity`. */
   readonly identity: readonly string[];
+  /** See `HistoryFile.formerIdentity`. Absent in claims of earlier releases. */
+  readonly formerIdentity?: readonly string[];
   /** See `HistoryFile.restoredRevision`. */
   readonly restoredRevision?: number | undefined;
   /** A few runs of entries from the sender's committed Raft log. */
@@ -32,11 +34,21 @@ export function decodeClaim(text: string): Claim | null {
   try {
     // The cast is checked below. A missing array throws.
     const claim = JSON.parse(Buffer.from(text, "base64url").toString()) as Claim;
-    const { memberId, clusterId, runId, directoryId, leaderId, identity, rejected, segments } = claim;
-    const texts = [memberId, clusterId, runId, directoryId, leaderId, ...identity, ...rejected];
+    const {
+      memberId,
+      clusterId,
+      runId,
+      directoryId,
+      leaderId,
+      identity,
+      formerIdentity = [],
+      rejected,
+      segments,
+    } = claim;
+    const texts = [memberId, clusterId, runId, directoryId, leaderId, ...identity, ...formerIdentity, ...rejected];
     const numbers = segments.flatMap(({ term, firstIndex, lastIndex }) => [term, firstIndex, lastIndex]);
     const isValid =
-      [identity, rejected].every(Array.isArray) &&
+      [identity, formerIdentity, rejected].every(Array.isArray) &&
       [...texts, ...segments.flatMap(({ kind, digest }) => [kind, digest])].every((each) => typeof each === "string") &&
       [claim.startIndex, claim.lastIndex, claim.restoredRevision ?? 0, ...numbers].every(Number.isSafeInteger) &&
       typeof claim.isQuarantined === "boolean";

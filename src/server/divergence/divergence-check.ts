@@ -19,7 +19,14 @@ import type { MemberCore } from "../member/member-core.js";
 import type { ApplyClient } from "../requests/apply-client.js";
 import { decodeClaim, encodeClaim, type Claim } from "./claim.js";
 import type { HistoryFile } from "./history-file.js";
-import { chooseIdentity, claimedSegments, compareHistories, type IdentitySource } from "./history.js";
+import {
+  chooseIdentity,
+  claimedSegments,
+  compareHistories,
+  identitiesDiffer,
+  type History,
+  type IdentitySource,
+} from "./history.js";
 import { mismatchesOf, PeerEvidence, standingAmong } from "./peer-evidence.js";
 import type { QuarantineMark } from "./quarantine-mark.js";
 import { compareSamples, parseSamples } from "./samples.js";
@@ -37,7 +44,7 @@ interface DivergenceCheckOptions {
   readonly core: MemberCore;
   readonly apply: Pick<ApplyClient, "progress" | "stateSamples" | "hashAt">;
   readonly network: Pick<PeerNetwork, "sendRequest">;
-  readonly history: Pick<HistoryFile, "identity" | "segments" | "restoredRevision" | "setIdentity">;
+  readonly history: Pick<HistoryFile, keyof History | "setIdentity">;
   readonly mark: Pick<QuarantineMark, "path" | "read" | "write">;
   readonly logger: Logger;
 }
@@ -130,7 +137,7 @@ export class DivergenceCheck implements PeerGuard {
     if (core.isQuarantined) return;
     for (const [id, peer] of this.#peers) {
       if (this.#hasJoined && !core.cluster.view.members.has(id)) this.#peers.delete(id);
-      else if (!peer.isSameHistory || peer.lacksEntries) peer.compareClaims(this.#ownClaim());
+      else if (!peer.isSameHistory || peer.lacksEntries || peer.isExcluded) peer.compareClaims(this.#ownClaim());
       this.#logDifference(id, peer);
     }
     this.#acquireIdentity();
@@ -153,6 +160,7 @@ export class DivergenceCheck implements PeerGuard {
       runId: this.#runId,
       directoryId,
       identity: history.identity,
+      formerIdentity: history.formerIdentity,
       restoredRevision: history.restoredRevision,
       segments: history.segments,
       startIndex: this.#hasJoined ? 0 : startIndex,
@@ -178,7 +186,8 @@ export class DivergenceCheck implements PeerGuard {
 
   #acquireIdentity(): void {
     const { core, history, identity, directoryId } = this.#options;
-    if (!this.#hasJoined || history.identity.length > 0) return;
+    if (!this.#hasJoined) return;
+    if (history.identity.length > 0) return this.#copyLeaderIdentity();
     const followers = core.raft.node.progress().flatMap(({ id, match }) => (match > 0 ? id : []));
     const members: IdentitySource[] = [
       { identity: [], directoryId, isVoter: this.#isVoter(identity.memberId), sharesLog: true },
@@ -192,6 +201,15 @@ export class DivergenceCheck implements PeerGuard {
     }
     const chosen = chooseIdentity(members, this.#quorum);
     if (chosen !== null) history.setIdentity(chosen);
+  }
+
+  /** Keeps a cluster from having two identities, of which a later member would recognize only one. */
+  #copyLeaderIdentity(): void {
+    const { core, history } = this.#options;
+    const leader = this.#peers.get(core.leader);
+    if (leader === undefined || leader.claim === null || leader.difference !== null) return;
+    if (identitiesDiffer(history, leader.claim) && compareHistories(history, leader.claim) === "same")
+      history.setIdentity(leader.claim.identity);
   }
 
   #updateStanding(): void {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Segment } from "../../backup/index.js";
 import { decodeClaim, encodeClaim, type Claim } from "./claim.js";
+import { formerIdsMax } from "./history-file.js";
 import { chooseIdentity, claimedSegments, compareHistories } from "./history.js";
 import { PeerEvidence, standingAmong } from "./peer-evidence.js";
 import { compareSamples, parseSamples } from "./samples.js";
@@ -44,8 +45,47 @@ test("logs decide whether two histories are the same, and identities decide wher
   assert.equal(compare(["a", "b"], requests(2, 5, "y")), "different");
   assert.equal(compare(["c", "d"], requests(2, 5, "x")), "same");
   assert.equal(compare(["b", "c"], requests(7, 900, "z")), "same");
-  assert.equal(compare(["c", "d"], requests(7, 900, "z")), "different");
+  assert.equal(compare(["c", "d"], requests(7, 900, "z")), "unrelated");
   assert.equal(compare([], requests(7, 900, "z")), "unknown");
+});
+
+test("a former identity excludes no peer, and admits one only if this member has a record of its last entry", () => {
+  const adopted = { identity: [], formerIdentity: ["x"], segments: [requests(2, 5, "p"), requests(7, 900, "q")] };
+  assert.equal(compareHistories(adopted, { identity: ["y"], segments: [requests(8, 950, "r")] }), "unknown");
+  const identified = { ...adopted, identity: ["y"] };
+  const returning = { identity: ["x"], segments: [{ ...requests(2, 8, "s"), lastIndex: 12 }] };
+  assert.equal(compareHistories(identified, returning), "same");
+  assert.equal(compareHistories(returning, identified), "same");
+  const unseen = { identity: ["x"], segments: [requests(2, 5, "p"), requests(3, 15, "t")] };
+  assert.equal(compareHistories(identified, unseen), "unrelated");
+});
+
+test("a returning member recognizes a peer whose log begins within one of its terms, after many elections", () => {
+  const returning = { identity: ["x"], segments: [requests(2, 5, "p"), requests(3, 15, "q")] };
+  const later = Array.from({ length: 9 }, (_, i) => requests(4 + i, 25 + 10 * i, `r${i}`));
+  const segments = claimedSegments([{ ...requests(2, 8, "s"), lastIndex: 14 }, requests(3, 15, "q"), ...later]);
+  assert.equal(compareHistories(returning, { identity: ["y"], segments }), "same");
+});
+
+test("a peer is admitted once it has this member's identity, unless its log has contradicted this member's", () => {
+  const own = claimOf({ identity: ["y"], segments: [requests(2, 5, "p")] });
+  const exclusions = (first: Partial<Claim>): boolean[] => {
+    const peer = new PeerEvidence();
+    return [first, { identity: ["y"] }].map((fields) => {
+      peer.setClaim(claimOf(fields));
+      peer.compareClaims(own);
+      return peer.isExcluded;
+    });
+  };
+  assert.deepEqual(exclusions({ identity: ["x"] }), [true, false]);
+  assert.deepEqual(exclusions({ segments: [requests(2, 5, "q")] }), [true, true]);
+});
+
+test("an old request in common does not admit an adopted peer that is ahead of the running cluster", () => {
+  const segments = [requests(2, 5, "p")];
+  const peer = peerOf(0, null, claimOf({ memberId: "3", segments, startIndex: 80 }));
+  peer.compareClaims(claimOf({ identity: ["y"], segments, leaderId: "2" }));
+  assert.ok(peer.isExcluded);
 });
 
 test("an identity needs a quorum, and none is formed next to an existing one", () => {
@@ -69,7 +109,8 @@ test("the claim of a long history fits in a proxy's header buffer", () => {
   const segments = claimedSegments(
     Array.from({ length: 1024 }, (_, i) => requests(i + 2, 1e12 + 10 * i, "f".repeat(32))),
   );
-  const claim = claimOf({ segments, identity: Array.from({ length: 7 }, () => "f".repeat(32)) });
+  const ids = (length: number): string[] => Array.from({ length }, () => "f".repeat(32));
+  const claim = claimOf({ segments, identity: ids(7), formerIdentity: ids(formerIdsMax) });
   assert.ok(encodeClaim(claim).length < 2500);
   assert.deepEqual(decodeClaim(encodeClaim(claim)), claim);
 });
@@ -79,6 +120,8 @@ test("malformed claims and samples are ignored", () => {
   for (const name of Object.keys(claimOf()))
     for (const value of [undefined, null, {}, [null], 0.5])
       assert.equal(decodeClaim(encodeClaim(claimOf({ [name]: value }))), null, name);
+  for (const formerIdentity of [null, "x", [null]])
+    assert.equal(decodeClaim(btoa(JSON.stringify({ ...claimOf(), formerIdentity }))), null);
   assert.deepEqual(parseSamples([null, 1, {}, { index: 1, written: 1, state: { keys: "1" } }]), []);
 });
 

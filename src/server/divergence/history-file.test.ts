@@ -6,6 +6,7 @@ import { Lineage } from "../../backup/index.js";
 import { EntryBatch, EntryType, silentLogger } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { emptyConfState } from "../../proto/index.js";
+import { encodeLogMetadata } from "../bootstrap/bootstrap.js";
 import { HistoryFile } from "./history-file.js";
 
 const directory = temporaryDirOf({ after });
@@ -73,4 +74,48 @@ test("entries beyond the data directory's state are removed from the file before
   await file.saveIfOutdated();
   // After a crash, the WAL no longer has the entries that replaced them.
   assert.equal(restart(1, 5000).segments[0]!.lastIndex, 4);
+});
+
+/** Saves the file of a restored member with ten entries, adopts etcd's WAL with only `last`, and loads the result. */
+async function adopt(last: EntryBatch, ids = {}): Promise<HistoryFile> {
+  const open = (wal: number, changed = {}): HistoryFile => {
+    const identity = { memberId: 1n, clusterId: 9n, ...changed };
+    const walMetadata = encodeLogMetadata({ identity, pairId: Buffer.alloc(16, wal) });
+    return new HistoryFile({ path, walMetadata, logger: silentLogger });
+  };
+  const earlier = open(1);
+  for (let index = 1; index <= 10; index++) earlier.add(entry(index));
+  earlier.restoredRevision = 77;
+  earlier.setIdentity(["x"]);
+  await earlier.save();
+  const logged = new Lineage();
+  logged.add(last);
+  // The first attempt stands for an adoption that was interrupted.
+  for (const wal of [2, 3]) await open(wal, ids).adopt(logged, last.lastIndex);
+  const file = open(3, ids);
+  file.load(
+    { mark: { index: last.lastIndex, term: last.term, confState: emptyConfState }, batches: [] },
+    last.lastIndex,
+  );
+  return file;
+}
+
+const contentOf = ({ identity, formerIdentity, restoredRevision, segments }: HistoryFile): unknown[] => [
+  identity,
+  formerIdentity,
+  restoredRevision,
+  segments.map(({ kind, firstIndex }) => `${kind} ${firstIndex}`),
+];
+
+test("adoption continues the earlier file, whose identity becomes a former one", async () => {
+  const file = await adopt(entry(50, 3));
+  assert.deepEqual(contentOf(file), [[], ["x"], 77, ["request 1", "request 50"]]);
+  await file.resetIdentity();
+  assert.deepEqual(file.formerIdentity, []);
+});
+
+test("adoption ignores the file of another member or cluster, and of a longer or contradicting Raft log", async () => {
+  const cases = [[entry(50), { memberId: 2n }], [entry(50), { clusterId: 8n }], [entry(9)], [entry(10, 3)]] as const;
+  for (const [last, ids] of cases)
+    assert.deepEqual(contentOf(await adopt(last, ids)), [[], [], undefined, [`request ${last.lastIndex}`]]);
 });

@@ -9,12 +9,16 @@
  *
  * Thread: main.
  */
+import { randomBytes } from "node:crypto";
 import { dirname } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { decodeCheckedJson, encodeCheckedJson, Lineage, type Segment } from "../../backup/index.js";
 import { keepOwner, type EntryBatch, type Logger } from "../../platform/base/index.js";
 import { decodeLogMetadata, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { systemFiles, type StateFiles } from "../disk/state-files.js";
+
+/** Maximum number of IDs in `formerIdentity`, which is part of every claim. */
+export const formerIdsMax = 9;
 
 interface HistoryFileOptions {
   readonly path: string;
@@ -29,8 +33,12 @@ interface Content {
   readonly segments: readonly Segment[];
   /** Absent in files of earlier releases. */
   readonly identity?: readonly string[];
+  readonly formerIdentity?: readonly string[];
   readonly restoredRevision?: number | undefined;
 }
+
+const allIdsOf = ({ identity = [], formerIdentity = [] }: Omit<Content, "wal">): string[] =>
+  [...new Set([...identity, ...formerIdentity])].slice(0, formerIdsMax);
 
 export class HistoryFile {
   /** The revision at which this data directory was restored from a snapshot file, if it was. */
@@ -41,6 +49,7 @@ export class HistoryFile {
   readonly #logger: Logger;
   #lineage = new Lineage();
   #identity: readonly string[] = [];
+  #formerIdentity: readonly string[] = [];
   #isChanged = false;
   /** Whether the file that was loaded describes entries that the member has not applied. */
   #isOutdated = false;
@@ -59,9 +68,22 @@ export class HistoryFile {
     return this.#identity;
   }
 
+  /** The IDs of earlier identities of the same history, newest first. */
+  get formerIdentity(): readonly string[] {
+    return this.#formerIdentity;
+  }
+
   setIdentity(identity: readonly string[]): void {
+    this.#formerIdentity = allIdsOf(this);
     this.#identity = identity;
     void this.save();
+  }
+
+  /** Gives the history an identity that no other member has, and forgets the earlier ones. */
+  resetIdentity(): Promise<void> {
+    this.#formerIdentity = [];
+    this.#identity = [randomBytes(16).toString("hex")];
+    return this.save();
   }
 
   get segments(): readonly Segment[] {
@@ -74,9 +96,15 @@ export class HistoryFile {
    */
   load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
     const content = this.#read();
-    const { segments, identity = [], restoredRevision }: Partial<Content> = content?.wal === this.#wal ? content : {};
+    const {
+      segments,
+      identity = [],
+      formerIdentity = [],
+      restoredRevision,
+    }: Partial<Content> = content?.wal === this.#wal ? content : {};
     this.restoredRevision = restoredRevision;
     this.#identity = identity;
+    this.#formerIdentity = formerIdentity;
     const extended = (lineage: Lineage): Lineage => {
       lineage.mark(mark.index, mark.term);
       for (const batch of batches)
@@ -93,16 +121,22 @@ export class HistoryFile {
   }
 
   /**
-   * Called when etcd's data is adopted. If the member ran etcd-ts before, its file is still there, and this passes the
-   * identity on to the new WAL. A cluster therefore keeps its identity during a switch to etcd and back. `lastIndex` is
-   * that of etcd's Raft log, which cannot continue a longer one.
+   * Writes the file for data that is adopted from etcd. `logged` summarizes the applied entries in etcd's WAL, which
+   * ends at `lastIndex`. If the member ran etcd-ts before, its earlier file supplies the older part of the lineage. Its
+   * identity becomes a former one, because the cluster may have formed another since.
    */
-  async inheritIdentity(lastIndex: number): Promise<void> {
+  async adopt(logged: Lineage, lastIndex: number): Promise<void> {
     const earlier = this.#read();
-    if (earlier === null || new Lineage(earlier.segments).lastIndex > lastIndex) return;
+    const saved = new Lineage(earlier?.segments);
     const memberOf = (wal: string): unknown => decodeLogMetadata(Buffer.from(wal, "hex")).identity;
-    if (!isDeepStrictEqual(memberOf(earlier.wal), memberOf(this.#wal))) return;
-    this.#identity = earlier.identity ?? [];
+    const isSameMember = earlier !== null && isDeepStrictEqual(memberOf(earlier.wal), memberOf(this.#wal));
+    if (isSameMember && saved.lastIndex <= lastIndex && !saved.contradicts(logged)) {
+      const newer = logged.segments.filter((segment) => segment.lastIndex > saved.lastIndex);
+      const older = newer[0] === undefined ? saved : saved.upTo(newer[0].firstIndex - 1);
+      this.#lineage = new Lineage([...older.segments, ...newer]);
+      this.#formerIdentity = allIdsOf(earlier);
+      this.restoredRevision = earlier.restoredRevision;
+    } else this.#lineage = logged;
     await this.#write();
     keepOwner(dirname(this.#path), this.#path);
   }
@@ -151,8 +185,8 @@ export class HistoryFile {
   }
 
   async #write(): Promise<void> {
-    const { segments, identity, restoredRevision } = this;
-    const content: Content = { wal: this.#wal, segments, identity, restoredRevision };
+    const { segments, identity, formerIdentity, restoredRevision } = this;
+    const content: Content = { wal: this.#wal, segments, identity, formerIdentity, restoredRevision };
     await this.#files.write(this.#path, encodeCheckedJson(content));
   }
 }

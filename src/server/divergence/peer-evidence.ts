@@ -1,7 +1,7 @@
 /** Collects what this member knows about one peer, and derives this member's standing from all voters. */
 import type { StateSample } from "../../apply/index.js";
 import type { Claim } from "./claim.js";
-import { compareHistories, lacksEntriesOf } from "./history.js";
+import { compareHistories, lacksEntriesOf, sharesId } from "./history.js";
 import type { Comparison } from "./samples.js";
 
 const otherHistory: Comparison = {
@@ -14,7 +14,7 @@ export class PeerEvidence {
   /** The peer's last claim. Null for etcd, an earlier release, or a member with --divergence-check=false. */
   claim: Claim | null = null;
   samples: readonly StateSample[] = [];
-  /** Whether the peer's claim contradicts this member's history. */
+  /** Whether the peer's claim contradicts this member's history, or is unrelated to it. */
   isForeign = false;
   /** Whether no Raft messages may be exchanged with the peer. */
   isExcluded = false;
@@ -23,6 +23,8 @@ export class PeerEvidence {
   /** Whether the peer's claim proves that it is of this member's history. */
   isSameHistory = false;
   #isOtherHistory = false;
+  /** Whether any claim of the peer's process has contradicted this member's log. Later ones may omit that segment. */
+  #hasContradicted = false;
   /** The first difference in state. It outlasts a restart of the peer, and ends when the same values agree again. */
   #stateMismatch: Comparison | null = null;
   /** The last index at which each value was equal. */
@@ -63,7 +65,7 @@ export class PeerEvidence {
   }
 
   setClaim(claim: Claim | null): void {
-    if (claim?.runId !== this.claim?.runId) [this.isForeign, this.samples] = [false, []];
+    if (claim?.runId !== this.claim?.runId) [this.isForeign, this.#hasContradicted, this.samples] = [false, false, []];
     this.claim = claim;
   }
 
@@ -73,11 +75,12 @@ export class PeerEvidence {
     if (claim === null) return;
     const histories = compareHistories(own, claim);
     this.isSameHistory = histories === "same";
-    this.isForeign ||= histories === "different";
+    this.#hasContradicted ||= histories === "different";
+    this.isForeign = this.#hasContradicted || histories === "unrelated";
     this.lacksEntries = lacksEntriesOf(claim, own);
     // A claim lists only a few segments, so sometimes only one side can see the contradiction.
     this.#isOtherHistory = this.isForeign || claim.rejected.includes(own.runId);
-    this.isExcluded = this.#isOtherHistory || (histories === "unknown" && lacksEntriesOf(own, claim));
+    this.isExcluded = this.#isOtherHistory || (!sharesId(own.identity, claim.identity) && lacksEntriesOf(own, claim));
   }
 }
 

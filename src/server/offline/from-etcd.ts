@@ -22,11 +22,12 @@ import {
   tenantsKey,
   type SmallBucket,
 } from "../../storage/backend/index.js";
-import { entriesAfter, readEtcdLog, type EtcdLogHead } from "../../storage/etcd-log/index.js";
+import { entriesAfter, entriesAndSnapshots, readEtcdLog, type EtcdLogHead } from "../../storage/etcd-log/index.js";
 import { copyFile, databaseBytes, entriesOf, snapshotPath, valueOf } from "../../storage/snap/index.js";
 import type { Wal } from "../../storage/wal/index.js";
 import type { Converted, CopyProgress } from "./converted.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
+import { lineageOfWal } from "./etcd-lineage.js";
 import { confChangesIn, membershipMismatch, restoredMembers } from "./etcd-membership.js";
 import type { DataDirs, MemberPaths } from "../disk/member-paths.js";
 import { createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-data-dir.js";
@@ -78,9 +79,8 @@ export async function stageFromEtcd(
     const restored = index === head.lastIndex ? restoredMembers(walDir, head) : null;
     if (restored === null) {
       const walMetadata = await makeMember(staging, (held) => copyMember(source, held, hardState, progress));
-      await new HistoryFile({ path: staging.historyFile, walMetadata, logger: silentLogger }).inheritIdentity(
-        head.lastIndex,
-      );
+      const history = new HistoryFile({ path: staging.historyFile, walMetadata, logger: silentLogger });
+      await history.adopt(lineageOfWal(entriesAndSnapshots(walDir), positionOf(file)), head.lastIndex);
     } else await makeMember(staging, (held) => copyRestored(source, held, restored, progress));
     const { memberId, clusterId, lastIndex, torn } = head;
     const version = valueOf(file, Bucket.Cluster, clusterVersionKey);

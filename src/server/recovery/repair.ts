@@ -21,7 +21,7 @@ import { makeSnapDir, writeFlushed } from "../cluster/snapshot-files.js";
 import { BootstrapError, initialMembers, type MemberIdentity, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { requestFromPeer, fetchClusterMembers } from "../bootstrap/peer-requests.js";
 import { decodeClaim } from "../divergence/claim.js";
-import { compareHistories, type History } from "../divergence/history.js";
+import { compareHistories, identitiesDiffer, type History } from "../divergence/history.js";
 
 /** Idle timeout while downloading a snapshot from a member that runs etcd. */
 const idleTimeoutMs = 30_000;
@@ -30,6 +30,8 @@ const idleTimeoutMs = 30_000;
  * file.
  */
 const downloadPrefix = "mending.snap.db.tmp-";
+const unconfirmedHistory =
+  "the peer cannot confirm that it has this member's history, see docs/disk.md#automatic-repair";
 
 interface RepairOptions {
   readonly config: Config;
@@ -73,8 +75,11 @@ export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog):
   for (const member of await snapshotSources(options)) {
     for (const url of member.clientURLs) {
       const fields = { "local-member-id": memberIdText(identity.memberId), "remote-peer-id": memberIdText(member.id) };
+      // The peer may have been replaced during an earlier download.
+      const problem = await problemWithSource(options, member);
       try {
-        const mark = await fetchSnapshot(options, { member, url }, log.mark.index);
+        if (problem !== null) throw new Error(problem);
+        const mark = await fetchSnapshot(options, { member, url }, log);
         logger.info("fetched a snapshot from a peer", { ...fields, "snapshot-index": mark.index });
         return reconcileWal(log, mark);
       } catch (error) {
@@ -91,7 +96,8 @@ export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog):
   );
 }
 
-async function snapshotSources({ config, identity, network, history }: RepairOptions): Promise<readonly Member[]> {
+async function snapshotSources(options: RepairOptions): Promise<readonly Member[]> {
+  const { config, identity, network } = options;
   const cluster = await fetchClusterMembers(network, configuredPeers(config));
   if (cluster === null) return [];
   if (cluster.clusterId !== identity.clusterId)
@@ -99,20 +105,29 @@ async function snapshotSources({ config, identity, network, history }: RepairOpt
   if (cluster.members.every(({ id }) => id !== identity.memberId))
     throw new BootstrapError("the database is corrupt, and the member has been permanently removed from the cluster");
   const peers = cluster.members.filter(({ id, isLearner }) => id !== identity.memberId && !isLearner);
+  const problems = await Promise.all(peers.map((member) => problemWithSource(options, member)));
   // Try unresponsive peers last. One that is down or being repaired itself could keep this member waiting for minutes.
-  const responses = await Promise.all(peers.map((member) => requestFromPeer(network, member, { topic: "version" })));
-  const unresponsive = new Set(peers.filter((_, i) => responses[i] === null));
-  const claims = responses.map((response) =>
-    decodeClaim(response !== null && "value" in response ? (response.value.claim ?? "") : ""),
-  );
-  if (
-    history !== undefined &&
-    claims.some((claim) => claim?.isQuarantined === false && compareHistories(history, claim) === "different")
-  )
+  return [...peers.filter((_, i) => problems[i] === null), ...peers.filter((_, i) => problems[i] !== null)];
+}
+
+/**
+ * Returns why the peer's database must not replace this member's, or null if it may. A cluster that was created again
+ * has the same IDs, so the peer must show that it shares this member's history. Throws BootstrapError if it has another.
+ */
+async function problemWithSource({ network, history }: RepairOptions, member: Member): Promise<string | null> {
+  const response = await requestFromPeer(network, member, { topic: "version" });
+  if (response === null || "error" in response) return "the peer did not respond";
+  if (history === undefined) return null;
+  const claim = decodeClaim(response.value.claim ?? "");
+  if (claim === null) return unconfirmedHistory;
+  if (claim.isQuarantined) return "the peer is quarantined";
+  const relation = compareHistories(history, claim);
+  if (relation === "different" || relation === "unrelated")
     throw new BootstrapError(
       "the database is corrupt, and a peer belongs to another history. Nothing was changed; see docs/divergence.md",
     );
-  return [...peers.filter((member) => !unresponsive.has(member)), ...unresponsive];
+  // Where identities differ, only the peer could tell whether its log continues this member's.
+  return relation === "same" && !identitiesDiffer(history, claim) ? null : unconfirmedHistory;
 }
 
 /** Removes downloads left by interrupted attempts. Each can be as large as the store. */
@@ -127,7 +142,7 @@ async function removeDownloads(snapDir: string): Promise<void> {
 async function fetchSnapshot(
   { config, identity, jobs, network, snapDir }: RepairOptions,
   { member, url }: { readonly member: Member; readonly url: string },
-  indexMin: number,
+  log: ReplayedLog,
 ): Promise<SnapshotMark> {
   await makeSnapDir(snapDir);
   await removeDownloads(snapDir);
@@ -138,8 +153,7 @@ async function fetchSnapshot(
     if (store === null) await copyDatabase(client, temporary);
     else await writeFlushed(temporary, store);
     const { index, term, confState } = readSnapshotPosition(temporary);
-    if (index < indexMin)
-      throw new Error(`the peer's snapshot is at entry ${index}, but the local WAL starts at ${indexMin}`);
+    checkSnapshotFits(log, { index, term });
     await jobs.checkSnapshot(temporary, { index, term });
     await rename(temporary, snapshotPath(snapDir, index));
     await syncDirectory(snapDir);
@@ -148,6 +162,18 @@ async function fetchSnapshot(
     client.close();
     await rm(temporary, { force: true });
   }
+}
+
+/** Throws unless a snapshot at this position can belong to the Raft log whose committed entries are in the WAL. */
+function checkSnapshotFits(log: ReplayedLog, { index, term }: Pick<SnapshotMark, "index" | "term">): void {
+  if (index < log.mark.index)
+    throw new Error(`the peer's snapshot is at entry ${index}, but the local WAL starts at ${log.mark.index}`);
+  const committed = Math.max(log.mark.index, Math.min(index, log.hardState?.commit ?? 0, log.lastIndex));
+  const committedTerm = committed === log.mark.index ? log.mark.term : log.termOf(committed);
+  if (committed === index ? term === committedTerm : term >= committedTerm) return;
+  throw new Error(
+    `the peer's snapshot at entry ${index} of term ${term} contradicts the committed entry ${committed} of term ${committedTerm}`,
+  );
 }
 
 /**

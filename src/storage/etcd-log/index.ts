@@ -12,5 +12,5 @@
  *   writeEtcdLog(dir, { memberId, clusterId, mark, hardState, batches });
  */
 export { EtcdLogError, etcdSegments, type TornEnd } from "./segments.js";
-export { entriesAfter, readEtcdLog, type EtcdLogHead } from "./read.js";
+export { entriesAfter, entriesAndSnapshots, readEtcdLog, type EtcdLogHead } from "./read.js";
 export { writeEtcdLog, type EtcdLogContent } from "./write.js";

@@ -87,6 +87,22 @@ export function* entriesAfter(dir: string, index: number): Generator<EntryBatch>
   if (!builder.isEmpty) yield builder.batch();
 }
 
+/** Yields all entries and snapshot records in the order in which they were written, including superseded entries. */
+export function* entriesAndSnapshots(dir: string): Generator<EntryBatch | SnapshotMark> {
+  const builder = new BatchBuilder();
+  for (const { type, data } of new SegmentReader(dir).records()) {
+    if (type === RecordType.Snapshot) {
+      if (!builder.isEmpty) yield builder.batch();
+      yield markOf(data);
+    } else if (type === RecordType.Entry) {
+      const { Type: kind = 0, Term: term = 0, Index: index = 0, Data: bytes = noBytes } = decodeRaftEntry(data);
+      if (!builder.canAppend(term, index)) yield builder.batch();
+      builder.add({ term, index, kind, bytes });
+    }
+  }
+  if (!builder.isEmpty) yield builder.batch();
+}
+
 function* entryRecords(dir: string): Generator<Uint8Array> {
   for (const { type, data } of new SegmentReader(dir).records()) if (type === RecordType.Entry) yield data;
 }

@@ -19,7 +19,7 @@ import {
   type ClusterMember,
   type JsonObject,
 } from "../../support/index.js";
-import { etcdutl, succeed } from "../data-dir/harness.js";
+import { etcdutl, etcdutlError, succeed } from "../data-dir/harness.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 
 type Three = [ClusterMember, ClusterMember, ClusterMember];
@@ -60,6 +60,31 @@ const wipe = (...members: ClusterMember[]): Promise<unknown> =>
 const quarantined = ({ member }: ClusterMember): Promise<string> => member!.waitForLog("and is quarantined");
 const httpStatus = async ({ clientPort }: ClusterMember, path: string): Promise<number> =>
   (await fetch(`http://127.0.0.1:${clientPort}${path}`)).status;
+
+async function identityOf({ clientPort }: ClusterMember): Promise<string[]> {
+  const metrics = await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text();
+  return /history_info\{identity="(.+)"/.exec(metrics)?.[1]!.split(",") ?? [];
+}
+
+/** Waits until the lineage IDs of the members have a part in common with that of the first. */
+const identified = (...members: ClusterMember[]): Promise<unknown> =>
+  until(async () => {
+    const identities = await Promise.all(members.map(identityOf));
+    return identities.every((ids) => ids.some((id) => identities[0]!.includes(id)));
+  }, "the members share a lineage ID");
+
+async function convertToEtcd(...members: ClusterMember[]): Promise<void> {
+  await stop(...members);
+  for (const { dataDir } of members) await succeed(etcdutl, "convert", "--to=etcd", `--data-dir=${dataDir}`);
+}
+
+/** Restarts members as if they had joined with etcd, and had run it until their WAL was purged. */
+async function adoptWithoutHistory(...members: ClusterMember[]): Promise<void> {
+  await convertToEtcd(...members);
+  for (const { dataDir } of members) await rm(memberPaths(dataDir, "").historyFile);
+  await restart(...members);
+  await identified(...members);
+}
 
 /** Waits until each member has compared its current state with a peer's, and asserts that none has found a difference. */
 async function assertConsistent(...members: ClusterMember[]): Promise<void> {
@@ -151,22 +176,70 @@ test("a member that was restored from another snapshot is not overwritten when i
 
 test("a member that was down while its peers were converted to etcd and back rejoins them", async (t) => {
   const [, a, b, c] = await start(t, undefined, shortLog);
-  const identified = ({ clientPort }: ClusterMember): Promise<unknown> =>
-    until(
-      async () => /identity="\w/.test(await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text()),
-      "the member has a lineage ID",
-    );
-  await Promise.all([a, b, c].map(identified));
+  await identified(a, b, c);
   await stop(a);
   await write(b, "key", 30);
-  await stop(b, c);
-  for (const { dataDir } of [b, c]) await succeed(etcdutl, "convert", "--to=etcd", `--data-dir=${dataDir}`);
+  await convertToEtcd(b, c);
   await restart(b, c);
-  await Promise.all([b, c].map(identified));
+  await identified(b, c);
   await restart(a);
   assert.deepEqual(await keysOf(a), ["key"]);
+  await identified(a, b, c);
   await assertConsistent(a, b, c);
 });
+
+extendedTest("a member is adopted again after its peers have formed another lineage ID", async (t) => {
+  const [, a, b, c] = await start(t);
+  await identified(a, b, c);
+  await convertToEtcd(a);
+  await write(b, "key", 1);
+  await adoptWithoutHistory(b, c);
+  await restart(a);
+  await identified(a, b, c);
+  await assertConsistent(a, b, c);
+});
+
+etcdTest(
+  "a member rejoins peers that had joined with etcd, and were adopted while it was down",
+  async (t, { etcd }) => {
+    const [cluster, a] = await start(t, [ours], [...shortLog, "--strict-reconfig-check=false"]);
+    await identified(a);
+    await write(a, "key", 30);
+    const peers = [await cluster.add([etcd], { isLearner: true }), await cluster.add([etcd], { isLearner: true })];
+    await write(a, "key", 1);
+    await Promise.all(peers.map(keysOf));
+    await stop(a);
+    await write(peers[0]!, "later", 1);
+    await stop(...peers);
+    await Promise.all(peers.map((each) => each.launch(ours, "").ready()));
+    await identified(...peers);
+    await restart(a);
+    assert.deepEqual(await keysOf(a), ["key", "later"]);
+    await identified(a, ...peers);
+    await assertConsistent(a, ...peers);
+  },
+);
+
+extendedTest(
+  "a member that its adopted peers cannot recognize is not converted, and rejoins by the manual",
+  async (t) => {
+    const [, a, b, c] = await start(t);
+    await identified(a, b, c);
+    await stop(a);
+    await write(b, "key", 1);
+    await adoptWithoutHistory(b, c);
+    a.relaunch();
+    await quarantined(a);
+    await stop(a);
+    for (const flags of [[], [`--output-dir=${a.dataDir}.copy`]])
+      assert.match(await etcdutlError("convert", "--to=etcd", `--data-dir=${a.dataDir}`, ...flags), /is quarantined/);
+    for (const name of ["quarantine", "backup-lineage"]) await rm(`${a.dataDir}/member/${name}`);
+    await restart(a);
+    assert.deepEqual(await keysOf(a), ["key"]);
+    await identified(a, b, c);
+    await assertConsistent(a);
+  },
+);
 
 test("a leader that has lost a record ends its streams and steps down, and can be replaced", async (t) => {
   const [cluster, a, , c] = await start(t);
@@ -227,6 +300,7 @@ extendedTest("with --divergence-check=false, a quarantined member serves its dat
 extendedTest("a member does not join two that were rolled back to older copies of their volumes", async (t) => {
   const [, a, b, c] = await start(t);
   await write(a, "first", 1);
+  await identified(a, b, c);
   await stop(a, b, c);
   for (const { dataDir } of [b, c])
     await cp(dataDir, `${dataDir}.copy`, { recursive: true, filter: (path) => !path.includes(".sock") });
@@ -239,6 +313,16 @@ extendedTest("a member does not join two that were rolled back to older copies o
   a.relaunch();
   await quarantined(a);
   assert.deepEqual(await keysOf(b), ["first"]);
+
+  // The difference must also be found once the two have overtaken the member, and have been switched to etcd and back.
+  await stop(a);
+  await rm(memberPaths(a.dataDir, "").quarantineMark);
+  await write(b, "new", 60);
+  await convertToEtcd(b, c);
+  await restart(b, c);
+  await identified(b, c);
+  a.relaunch();
+  assert.match(await quarantined(a), /another history/);
 });
 
 for (const wasAdopted of [true, false]) {
@@ -261,6 +345,11 @@ for (const wasAdopted of [true, false]) {
       await wipe(b, c);
       await Promise.all([b, c].map((member) => member.launch(ours, all).ready()));
       await write(b, "new", 1);
+      if (!wasAdopted) {
+        // The member must be found out without a summary of its Raft log too, as if etcd had purged its WAL.
+        await succeed(etcdutl, "convert", `--data-dir=${a.dataDir}`);
+        await rm(memberPaths(a.dataDir, "").historyFile);
+      }
       a.launch(ours, all);
       assert.match(await quarantined(a), wasAdopted ? /another history/ : /lacks entry/);
       assert.deepEqual(await keysOf(b), ["new"]);
