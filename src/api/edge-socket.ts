@@ -71,7 +71,8 @@ export class EdgeSocket {
   /** Called once the HTTP thread is listening. Points the descriptor at the socket and removes the file. */
   ready(): void {
     if (this.#descriptor === null) return;
-    pinSocketToFd(this.#file, this.#descriptor);
+    // --rejoin-after-loss may have renamed the directory since `prepareListen`.
+    pinSocketToFd(`${procFdDir}/${this.#dirDescriptor}/${basename(this.#file)}`, this.#descriptor);
     closeSync(this.#dirDescriptor);
     this.#removeTemporaryDir();
   }

@@ -1,11 +1,13 @@
 /** Tests how a member recovers when its database or WAL is corrupted on disk. */
 import assert from "node:assert/strict";
-import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe } from "node:test";
 import {
+  base64,
   callAt,
   clusterStarter,
+  etcdTest,
   ourCommand,
   stableLeaderFlags,
   test,
@@ -78,6 +80,23 @@ describe("a corrupt database", () => {
     assert.equal(new Set(await cluster.hashes(revision)).size, 1);
   });
 
+  etcdTest(
+    "is repaired from etcd, which cannot show its history, only with --divergence-check=false",
+    async (_, { etcd }) => {
+      const cluster = await startCluster([ours, [etcd], [etcd]]);
+      const [member] = cluster.members as [ClusterMember];
+      await member.callWithRetry("KV/Put", { key: base64("a"), value: base64("value to corrupt") });
+      await member.member!.stopCleanly();
+      await corrupt(databaseOf(member), "value to corrupt");
+      const rejected = member.relaunch();
+      await rejected.waitForLog("cannot confirm that it has this member's history");
+      assert.equal((await rejected.exited).code, 1);
+      const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+      await member.launch(ours, all, "new", ["--divergence-check=false"]).ready();
+      assert.equal(await member.get("a"), "value to corrupt");
+    },
+  );
+
   test("on a single member fails the start and is left unchanged", async () => {
     const cluster = await startCluster([ours]);
     const [member] = cluster.members as [ClusterMember];
@@ -123,6 +142,36 @@ describe("a member that has lost its WAL", () => {
     assert.equal((members as JsonObject[]).length, 3);
     const hashes = await cluster.hashes(await member.put("d", "and after that"));
     assert.equal(new Set(hashes).size, 1);
+  });
+
+  test("moves and deletes nothing until the cluster has accepted its rejoin", async () => {
+    const cluster = await startCluster([ours, ours, ours], ["--strict-reconfig-check=false"]);
+    const [member, ...peers] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
+    await Promise.all(cluster.members.map((each) => each.member!.kill()));
+    const [walDir, asideDir] = [`${member.dataDir}.wal`, join(member.dataDir, "member.lost")];
+    await rename(join(member.dataDir, "member", "wal"), walDir);
+    await mkdir(join(asideDir, "earlier"), { recursive: true });
+    const segment = join(
+      walDir,
+      (await readdir(walDir)).toSorted().find((name) => name.endsWith(".seg"))!,
+    );
+    await corrupt(segment, member.name);
+    const contents = (): Promise<unknown> =>
+      Promise.all([readFile(segment), readFile(databaseOf(member)), readdir(asideDir)]);
+    const before = await contents();
+    const all = cluster.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+    const flags = ["--rejoin-after-loss", `--wal-dir=${walDir}`];
+
+    const rejected = member.launch(ours, all, "new", flags);
+    assert.equal((await rejected.exited).code, 1);
+    assert.match(rejected.log.at(-1)!, /cannot reach a cluster to rejoin/);
+    const waiting = member.launch(ours, all, "new", [...flags, "--wait-for-peers"]);
+    await waiting.waitForLog("is waiting for its peers");
+    assert.deepEqual(await contents(), before);
+
+    for (const peer of peers) peer.relaunch();
+    await waiting.ready();
+    assert.ok((await readdir(join(asideDir, "snap"))).includes("db"));
   });
 
   test("rejoins with --rejoin-after-loss if its WAL directory is gone, and keeps the database aside", async () => {

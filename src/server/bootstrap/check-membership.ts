@@ -5,7 +5,6 @@
  *
  * Thread: main, at startup.
  */
-import { randomBytes } from "node:crypto";
 import type { PeerNetwork } from "../../peer/index.js";
 import { EntryType } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
@@ -13,6 +12,7 @@ import { ConfChangeType, decodeRaftConfChange } from "../../proto/index.js";
 import { parseConfChangeContext, type Member } from "../../state/membership/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HistoryFile } from "../divergence/history-file.js";
+import { sharesId } from "../divergence/history.js";
 import { hasStarted, urlsOf } from "../recovery/rejoin.js";
 import type { ApplyReady } from "../requests/apply-client.js";
 import { initialMembers, type MemberIdentity, type ReplayedLog } from "./bootstrap.js";
@@ -30,10 +30,10 @@ function reject(reason: string): never {
 }
 
 /** Returns whether the data is known to belong to the cluster that --expected-history names. */
-export const hasExpectedHistory = ({ expectedHistory }: Config, { identity }: HistoryFile): boolean =>
-  expectedHistory.split(",").some((id) => identity.includes(id));
+export const hasExpectedHistory = ({ expectedHistory }: Config, { identity, formerIdentity }: HistoryFile): boolean =>
+  sharesId(expectedHistory.split(","), [...identity, ...formerIdentity]);
 
-/** Throws `DataDirError` unless the stored state fits the configuration. */
+/** Throws `DataDirError` unless the stored state fits the configuration. Changes nothing. */
 export async function checkMembership(config: Config, network: PeerNetwork, stored: StoredState): Promise<void> {
   const { identity, history } = stored;
   const { members: configured, self } = initialMembers(config);
@@ -46,12 +46,7 @@ export async function checkMembership(config: Config, network: PeerNetwork, stor
       `the data belongs to the cluster at ${found.map(urlsOf).join()}, but this member's peer URL is ${urlsOf(self)}`,
     );
 
-  if (config.forceNewCluster) {
-    if (members.length === 1) return;
-    // The former peers share the old identity, and their volumes could continue the old cluster.
-    history.setIdentity([randomBytes(16).toString("hex")]);
-    return history.save();
-  }
+  if (config.forceNewCluster) return;
   if (hasExpectedHistory(config, history)) return;
   if (config.expectedHistory === "") {
     if (own?.isLearner === false && members.length !== configured.length)
@@ -75,7 +70,10 @@ export async function checkMembership(config: Config, network: PeerNetwork, stor
 }
 
 /** Returns the membership in the database, with the committed changes that are only in the WAL so far. */
-function committedMembership({ log, ready }: StoredState): { members: Member[]; removed: Set<bigint> } {
+export function committedMembership({ log, ready }: Pick<StoredState, "log" | "ready">): {
+  members: Member[];
+  removed: Set<bigint>;
+} {
   const members = new Map(ready.members.map((member) => [member.id, member]));
   const removed = new Set(ready.removedMembers);
   for (const { firstIndex, count, types, bytes, ends } of log.batches) {

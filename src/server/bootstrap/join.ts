@@ -62,7 +62,8 @@ export async function planMember({
     if (rejoined !== null) return rejoined;
     if (isRejoining) {
       throw new BootstrapError(
-        "this member has lost its data and cannot reach a cluster to rejoin: start it again when its peers are running",
+        "this member has lost its data and cannot reach a cluster to rejoin: start it again when its peers are running. " +
+          "If it is the last member, see docs/recovery.md",
       );
     }
   }

@@ -6,19 +6,27 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { InstallMark } from "../../apply/index.js";
+import { silentLogger } from "../../platform/base/index.js";
 import type { JobPool } from "../../jobs/index.js";
 import { confChangesIn, memberIdText, type Member } from "../../state/membership/index.js";
 import { beginCheck, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
-import { decodeLogMetadata, encodeLogMetadata, firstEntries, ReplayedLog, type MemberIdentity } from "./bootstrap.js";
+import {
+  decodeLogMetadata,
+  encodeLogMetadata,
+  firstEntries,
+  ReplayedLog,
+  type MemberIdentity,
+  type NewMember,
+} from "./bootstrap.js";
 import { DataDirError, LogLossError } from "../disk/data-access.js";
 import { HistoryFile } from "../divergence/history-file.js";
 import { memberPaths } from "../disk/member-paths.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
-import { checkMembership, hasExpectedHistory } from "./check-membership.js";
+import { checkMembership, committedMembership, hasExpectedHistory } from "./check-membership.js";
 import { planMember } from "./join.js";
 import { configuredPeers, restoreFromPeer, type RestoredState } from "../recovery/repair.js";
 import { prepareDataDir } from "./prepare-data-dir.js";
@@ -29,6 +37,7 @@ import {
   endBootstrap,
   endRepair,
   guardWal,
+  holdDataDir,
   noteWalDir,
   pairIdBytes,
   checkNotMarkedLost,
@@ -49,7 +58,11 @@ export interface StorageHooks {
 }
 
 /** The dependencies needed to open a member's storage. */
-type Dependencies = ServerDependencies & { readonly jobs: JobPool };
+type Dependencies = ServerDependencies & {
+  readonly jobs: JobPool;
+  /** The identity that the cluster has already assigned to this member, in place of one whose data was set aside. */
+  readonly rejoined?: NewMember;
+};
 
 /** The result of `openStorage`. */
 export interface OpenedStorage {
@@ -91,13 +104,30 @@ export async function openStorage(dependencies: Dependencies, hooks: StorageHook
     // With --force-new-cluster, this member's data is the only copy.
     const mayRejoin = config.rejoinAfterLoss && !config.forceNewCluster && configuredPeers(config).length > 0;
     if (!isLoss || isQuarantined || !mayRejoin) throw withAdvice(error);
-    if (isRemoved) logger.warn("this member was removed; moving its data to member.lost, to join as a new member");
+    if (isRemoved)
+      logger.warn("this member was removed; it will join as a new member, and move its data to member.lost");
     else
       logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
         error: (error as Error).message,
       });
-    setAside(memberPaths(config.dataDir, config.walDir));
-    return openStorage(dataDir === undefined ? dependencies : { ...dependencies, dataDirHeld: () => {} }, hooks);
+    const rejoined = await rejoinAndSetAside(dependencies);
+    const next = { ...dependencies, rejoined };
+    return openStorage(dataDir === undefined ? next : { ...next, dataDirHeld: () => {} }, hooks);
+  }
+}
+
+/**
+ * Obtains a new member ID from the cluster, and only then moves the old data away. Until the cluster has responded,
+ * that data may be the last copy. After a crash between the two steps, the next start repeats both.
+ */
+async function rejoinAndSetAside(dependencies: Dependencies): Promise<NewMember> {
+  const held = holdDataDir(dependencies.config, silentLogger);
+  try {
+    const rejoined = await planMember({ ...dependencies, isRejoining: true });
+    setAside(held.paths);
+    return rejoined;
+  } finally {
+    held.release();
   }
 }
 
@@ -114,7 +144,8 @@ function withAdvice(error: unknown): unknown {
  */
 async function create(dependencies: Dependencies, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
   const isRejoining = existsSync(dataDir.paths.rejoinMark);
-  const { founders, joined, memberId, clusterId } = await planMember({ ...dependencies, isRejoining });
+  const { founders, joined, memberId, clusterId } =
+    dependencies.rejoined ?? (await planMember({ ...dependencies, isRejoining }));
   const identity = { memberId, clusterId };
   beginBootstrap(dataDir.paths);
   const log = new ReplayedLog();
@@ -187,6 +218,11 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     await wal.close();
     throw error;
   });
+  const historyUpTo = (index: number): HistoryFile => {
+    const history = new HistoryFile({ path: dataDir.paths.historyFile, walMetadata: wal.metadata, logger });
+    history.load(log, index);
+    return history;
+  };
   const start = (): ReturnType<typeof startApply> =>
     startApply(dependencies, hooks, dataDir, identity, pendingInstallMark(dataDir, log), log);
   const { client: apply, ready } = await start().catch(async (error: unknown) => {
@@ -194,10 +230,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
       throw error;
     // The data of a quarantined member may exist nowhere else.
     if (existsSync(dataDir.paths.quarantineMark)) throw error;
-    const history = config.divergenceCheck
-      ? new HistoryFile({ path: dataDir.paths.historyFile, walMetadata: wal.metadata, logger })
-      : undefined;
-    history?.load(log, log.hardState?.commit ?? 0);
+    const history = config.divergenceCheck ? historyUpTo(log.hardState?.commit ?? 0) : undefined;
     logger.error("database is corrupt; repairing from a peer's snapshot", { error: error.message });
     const peerSnapshot = await restoreFromPeer(
       { ...dependencies, identity, history, snapDir: dataDir.paths.snapDir },
@@ -211,8 +244,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
   try {
     verifyWalMatchesBackend(dataDir, log, ready);
     if (config.checkMembership) {
-      const history = new HistoryFile({ path: dataDir.paths.historyFile, walMetadata: wal.metadata, logger });
-      history.load(log, ready.consistentIndex);
+      const history = historyUpTo(ready.consistentIndex);
       await checkMembership(config, dependencies.network, { identity, log, ready, history });
       if (hasExpectedHistory(config, history) && existsSync(dataDir.paths.removedMark) && !config.forceNewCluster)
         throw new MemberRemovedError("this member has been removed from its cluster");
@@ -223,11 +255,14 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     throw error;
   }
   if (config.forceNewCluster) {
+    // The former peers share the old identity, and their volumes could continue the old cluster.
+    const needsNewIdentity = config.checkMembership && committedMembership({ log, ready }).members.length !== 1;
     const entries = forceNewCluster(log, ready, {
       localId: identity.memberId,
       keepsWal: config.forceNewClusterKeepWal,
       logger,
     });
+    if (needsNewIdentity) await historyUpTo(ready.consistentIndex).resetIdentity();
     const work = { batches: entries === null ? [] : [entries], hardState: log.hardState, token: 0 };
     await write(() => wal.append(work));
     logger.info("forcing restart member", { ...identityFields(identity), "commit-index": log.lastIndex });

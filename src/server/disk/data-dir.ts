@@ -213,7 +213,8 @@ export function checkNotMarkedLost(paths: MemberPaths): void {
 /**
  * Moves the member's data aside to make way for a new member, which must join the existing cluster instead of founding
  * one. If this is interrupted before the rename, the next start repeats it. After the rename, only an external WAL
- * remains to be removed.
+ * remains to be removed. Deletes that WAL and any data that was set aside earlier, so the cluster must have accepted the
+ * new member first.
  */
 export function setAside(paths: MemberPaths): void {
   const { memberDir, asideDir } = paths;

@@ -1,7 +1,7 @@
 /** Tests members that start without an operator: --wait-for-peers, --check-membership and --auth-root-password-file. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { cpSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
@@ -12,6 +12,7 @@ import {
   freePorts,
   ourCommand,
   packageRoot,
+  stableLeaderFlags,
   temporaryDir,
   test,
   until,
@@ -203,4 +204,21 @@ test("--check-membership rejects and keeps data that does not fit the installati
   await site
     .launch(first, check, recovered, `--initial-cluster=n0=${first.peerUrl}`)
     .waitForLog("may only join an existing cluster");
+});
+
+test("a refused --force-new-cluster keeps the ID that --expected-history needs", async (t) => {
+  const site = await Site.open(t);
+  const flags = ["--check-membership", "--strict-reconfig-check=false", ...stableLeaderFlags];
+  await site.startAll(...flags);
+  const statuses = await Promise.all(site.members.map((member) => member.status()));
+  const ID = statuses[0]!["leader"]!;
+  // Unlike a follower, a leader is certain to have its own removal in its WAL.
+  const leader = site.members[statuses.findIndex(({ header }) => (header as JsonObject)["member_id"] === ID)]!;
+  await Promise.allSettled([leader.call("Cluster/MemberRemove", { ID }), leader.member!.exited]);
+  const path = join(leader.dataDir, "member", "backup-lineage");
+  const before = readFileSync(path, "utf8");
+  const forced = site.launch(leader, ...flags, "--force-new-cluster", "--force-new-cluster-keep-wal");
+  assert.equal((await forced.exited).code, 1);
+  assert.match(forced.log.at(-1)!, /Nothing was changed/);
+  assert.equal(readFileSync(path, "utf8"), before);
 });
