@@ -27,6 +27,7 @@ import { backendDigest } from "./state-digest.js";
 type Opened = Pick<MemberStorage, "wal" | "log" | "apply" | "ready">;
 
 const volumeBytes = 2 ** 40;
+const reserveBytes = 2 ** 30;
 const notSimulated = (): never => fail("Maintenance.Snapshot is not simulated");
 
 export class SimulatedStorage {
@@ -180,13 +181,13 @@ export class SimulatedStorage {
     );
   }
 
-  /** The WAL always has room, and all of the database's space counts as its reserve. */
+  /** The WAL always has room, and the database's reserve is always allocated. */
   readonly #volumes: MemberStorage["volumes"] = {
     usage: () =>
       Promise.resolve({
         volumeBytes,
-        freeBytes: 0,
-        reservedBytes: this.#process.member.availableBytes,
+        freeBytes: Math.max(0, this.#process.member.availableBytes - reserveBytes),
+        reservedBytes: Math.min(this.#process.member.availableBytes, reserveBytes),
         reusable: [],
         walFreeBytes: volumeBytes,
         isOneVolume: false,
