@@ -19,6 +19,12 @@ export const featureMutations: readonly Mutation[] = [
     test: { file: "src/server/cluster/publisher", name: "becomes active late" },
   },
   {
+    name: "a full leader waits for its peers to finish starting",
+    rule: "a quorum with disk space serves after a restart of all members",
+    edits: [edit("server/cluster/leadership-policy", "working.length === 0", "false")],
+    test: { file: "src/server/withdrawal/withdrawal", name: "cannot finish starting" },
+  },
+  {
     name: "a replacement swaps for a member that has only stored entries",
     rule: "a successor has applied the Raft log, and reaches the voters directly",
     edits: [

@@ -290,5 +290,6 @@ export class LeaderTransfer {
 /** A peer counts as working only if it has proved that after `sinceMs`. */
 function fitnessOf({ health, workingMs }: PeerStatus, sinceMs: number): Fitness {
   if (health === "healthy" || health === "slow") return workingMs > sinceMs ? health : "unknown";
+  if (health === "sick") return health;
   return health === "withdrawn" || health === "full" || health === "stalled" ? "unfit" : "unknown";
 }

@@ -7,6 +7,7 @@
  *   is blocked by a full quorum    the one with the most entries
  *   has a hung WAL                 storing entries                  steps down, once all have had their chance
  *   is drained or sick             proven to work                   stays
+ *   has a full disk                up to date, and not full         stays
  *   has accepted a bid             the bidder (priority-policy.ts)
  *
  * Among the possible successors, health counts first, so a drained member is the last choice. Then priority counts.
@@ -14,8 +15,11 @@
 import { quorumOf } from "../../state/membership/index.js";
 import type { StorageProblem } from "../withdrawal/health.js";
 
-/** From the best to the worst. "unfit" means that the member has reported a drain, a withdrawal or a disk problem. */
-const fitnesses = ["healthy", "slow", "unknown", "unfit"] as const;
+/**
+ * From the best to the worst. A "sick" member has disk space, but is still starting or cannot complete a read. An "unfit"
+ * one has reported a drain, a withdrawal or a disk problem.
+ */
+const fitnesses = ["healthy", "slow", "unknown", "sick", "unfit"] as const;
 export type Fitness = (typeof fitnesses)[number];
 
 /** What a leader knows about another voter. */
@@ -131,6 +135,12 @@ function forAilment(seen: Leadership): LeadershipDecision | null {
   if (seen.lastTriedAgo < (reason === "slow-disk" ? pauses.slowDisk : pauses.ailment)) return null;
   const working = seen.candidates.filter(({ fitness }) => fitness === "healthy" || fitness === "slow");
   if (reason === "wal-stalled" && !canElectAlone(working, seen)) return null;
+  // Peers cannot finish starting while a full leader has no space for the entries with which they announce themselves.
+  if (reason === "disk-full" && working.length === 0)
+    return transfer(
+      "ailment",
+      seen.candidates.filter(({ fitness, isActive, match }) => fitness === "sick" && isActive && match >= seen.match),
+    );
   // Otherwise equally slow members would take turns.
   const acceptsSlow = reason === "drained" || reason === "disk-full" || hasWithdrawn;
   return transfer(

@@ -35,6 +35,7 @@ class Members {
   readonly symptoms;
   readonly transfer = { isCommitting: true };
   readonly #transfers: LeaderTransfer[] = [];
+  readonly publisher = { isPublished: true };
   readonly all: Withdrawal[];
   /** Pairs of members that cannot reach each other, such as "02". */
   readonly cuts = new Set<string>();
@@ -54,7 +55,7 @@ class Members {
     const leader = (): number => this.leader;
     const node = {
       transferee: 0n,
-      progress: () => voters.map(({ id }) => ({ id, match: 1 })),
+      progress: () => voters.map(({ id }) => ({ id, match: 1, isActive: true })),
       log: { lastIndex: 2 },
       abdicate: (id: bigint) => (this.leader = Number(id)),
       transferLeadership: (id: bigint) => (this.leader = Number(id)),
@@ -105,7 +106,7 @@ class Members {
         survey,
         raft,
         barriers: { linearizable: (done) => done(this.#canRead(i) ? null : new ErrTimeout()) },
-        publisher: { isPublished: true },
+        publisher: this.publisher,
         logger: silentLogger,
         stateChanged: () => {},
       });
@@ -167,6 +168,13 @@ test("a leader with a stalled disk stays if its successor could not be elected w
   members.cuts.add("02").add("12");
   members.after(10);
   assert.equal(members.leader, 0);
+});
+
+test("a full leader hands over to a peer with space that cannot finish starting under it", () => {
+  const members = new Members(3).set(0, "full").set(1, "full");
+  members.publisher.isPublished = false;
+  members.after(10);
+  assert.equal(members.leader, 2);
 });
 
 test("equally slow members do not take turns as the leader", () => {
