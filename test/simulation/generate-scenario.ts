@@ -183,7 +183,8 @@ class ScenarioGenerator {
     const forMs = durationMs * this.#timeScale * 0.3;
     for (let i = 1 + random.below(3); i > 0; i--) {
       const member = random.below(this.#members);
-      const atMs = Math.floor((startupMs + random.fraction() * (durationMs - startupMs)) * this.#timeScale);
+      // The partition must end while the crash is still pending.
+      const atMs = Math.floor((startupMs + random.fraction() * (0.6 * durationMs - startupMs)) * this.#timeScale);
       const others = Array.from({ length: this.#members }, (_, other) => other).filter((other) => other !== member);
       const links = others.flatMap((other) => [[member, other] as const, [other, member] as const]);
       faults.push({ kind: "cut", atMs, forMs, links });

@@ -383,7 +383,7 @@ export class World {
     return active.length === 0 || (leaders.size === 1 && active.some(({ id }) => leaders.has(id)));
   }
 
-  /** Checks that the leader does not change while there are no faults, except to a member with a higher priority. */
+  /** Checks that the leader does not change while there are no faults, except for a drain or a higher priority. */
   async #checkStableLeader(): Promise<void> {
     const agreement = (): Promise<void> =>
       this.expect("liveness: members converge", convergeMs, () => this.#agreeOnLeader());
@@ -394,12 +394,13 @@ export class World {
       return Math.max(...members.map(({ process }) => process?.core?.term ?? 0));
     };
     const before = newestTerm();
-    const { leaderPriority } = this.leader.config;
+    const { config, process } = this.leader;
     await this.#until(this.timeline.now + 3 * this.config.electionTimeout, () => false);
     const after = newestTerm();
     await agreement();
-    if (after !== before && this.leader.config.leaderPriority <= leaderPriority)
-      this.fail("liveness: the leader stays", `term ${before}, then ${after}`);
+    const mayMove =
+      this.leader.config.leaderPriority > config.leaderPriority || process?.core?.withdrawal.reason === "drained";
+    if (after !== before && !mayMove) this.fail("liveness: the leader stays", `term ${before}, then ${after}`);
   }
 
   /** Returns whether all members store byte-identical data, which must hold once they have all finished compacting. */
