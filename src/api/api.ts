@@ -47,7 +47,7 @@ import { CallTracer, exporterSettings, SpanExporter } from "./tracing/index.js";
 /** Allowance for gRPC's overhead on top of --max-request-bytes (etcd's grpcOverheadBytes). */
 const grpcOverheadBytes = 512 << 10;
 /** Capacity of the mailbox that carries replies to the HTTP thread. */
-const gatewayMailboxBytes = bufferBytes(64 << 20);
+const gatewayMailboxBytes = bufferBytes("gatewayMailbox");
 /**
  * Hard limit on the message size, regardless of --max-request-bytes: a message must fit in one buffer with 32-bit
  * offsets.

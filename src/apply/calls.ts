@@ -47,7 +47,7 @@ import { loggedRequest, OpKind, RangeFields } from "../proto/index.js";
 
 /** Maximum number and total bytes of waiting calls. Further calls are rejected. */
 const waitingCallsMax = 100_000;
-const waitingBytesMax = bufferBytes(64 << 20);
+const waitingBytesMax = bufferBytes("readsBeforeAppliedIndex");
 /** Maximum size of a read request that may be deferred while its records are prefetched from disk. */
 const prefetchRequestBytesMax = 4096;
 /** Normal number of long reads (those that need several time slices) in progress at once. See `WaitingReads`. */

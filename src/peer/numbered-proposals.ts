@@ -15,7 +15,7 @@ import type { Heartbeat, Proposal } from "../raft/index.js";
 
 /** Limits on the proposals that a follower retains. Beyond them, the oldest can no longer be resent. */
 const retainedMax = 1 << 16;
-const retainedBytesMax = bufferBytes(64 << 20);
+const retainedBytesMax = bufferBytes("resendableProposals");
 
 interface Retained {
   readonly proposal: Proposal;

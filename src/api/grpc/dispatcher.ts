@@ -34,9 +34,9 @@ import { WriteQueue } from "./write-queue.js";
 /** Maximum number of batches dispatched before yielding to the event loop. */
 const batchesPerWakeMax = 4;
 /** Size of the edge's queue of calls, plus that of the large requests that it may have admitted. */
-const queuedBytesMax = (8 << 20) + bufferBytes(64 << 20);
+const queuedBytesMax = (8 << 20) + bufferBytes("edgeCalls");
 /** Maximum size of the unread requests of one connection, which is its HTTP/2 receive window. */
-const connectionBytesMax = bufferBytes(16 << 20);
+const connectionBytesMax = bufferBytes("connectionWindow");
 
 /** The source of call batches. In production this is the edge. */
 interface CallSource {

@@ -12,7 +12,7 @@ import type { ConcurrencyCall, ConcurrencyMessage } from "../http/index.js";
 import { servedMethods, unmarshalError } from "./methods.js";
 
 /** Limit on the estimated memory of all calls. It allows about 65,000 calls with short names. */
-const bytesMax = bufferBytes(256 << 20);
+const bytesMax = bufferBytes("handedOverCalls");
 /** Estimated fixed cost of a waiting call: its promises and its watch, on the HTTP and apply threads. */
 const callBytes = 4 << 10;
 /**

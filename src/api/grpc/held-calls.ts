@@ -7,7 +7,7 @@ import { bufferBytes, copyOf, Fifo } from "../../platform/base/index.js";
 import { CallKind, type CallBatchReader } from "../../platform/native/index.js";
 
 /** Limit on the total size of held records. */
-const bytesMax = bufferBytes(64 << 20);
+const bytesMax = bufferBytes("heldCalls");
 
 /** A call that is held, or was held and has since been released or dropped. */
 export interface HeldCall {

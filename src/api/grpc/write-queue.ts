@@ -11,7 +11,7 @@ import { bufferBytes, copyOf } from "../../platform/base/index.js";
 import type { CallBatchReader } from "../../platform/native/index.js";
 
 /** Size at which the queue is full. It is four times what the edge allows for large requests. */
-const bytesMax = bufferBytes(256 << 20);
+const bytesMax = bufferBytes("writeQueue");
 /** Estimated memory of a waiting call, in addition to its record. */
 const callBytes = 256;
 /** Maximum size of a write that may overtake the queue. */

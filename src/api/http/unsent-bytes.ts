@@ -30,7 +30,7 @@ const overflowRatio = 4;
 
 /** The same limits as the edge uses. */
 export const unsentBytesDefaults: UnsentBytesOptions = {
-  bytesMax: bufferBytes(256 << 20),
+  bytesMax: bufferBytes("gatewayResponses"),
   stallBytesMin: 1 << 20,
   stallMs: 30_000,
 };

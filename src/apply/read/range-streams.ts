@@ -46,7 +46,7 @@ const countTag = 0x20;
 const frontBytesMax = 6 + headerBytesMax;
 const keysCountedPerRead = 32;
 const streamsMax = 10_000;
-const requestBytesMax = bufferBytes(64 << 20);
+const requestBytesMax = bufferBytes("rangeStreamRequests");
 
 interface RangeStreamsOptions extends FramedSlicesOptions {
   readonly auth: AuthStore;

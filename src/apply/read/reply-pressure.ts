@@ -9,7 +9,7 @@
 import { bufferBytes } from "../../platform/base/index.js";
 import type { LongRead } from "./read-call.js";
 
-const pendingBytesMax = bufferBytes(256 << 20);
+const pendingBytesMax = bufferBytes("pendingReplies");
 /**
  * Above this many bytes of unread replies, paginated ranges wait too: a client may have requested a thousand pages
  * before it leaves one unread.

@@ -40,7 +40,7 @@ const responseBytesMax = 256 << 10;
  */
 const fewEvents = 8;
 const fewEventsBytesMax = 4 << 20;
-const unreadBytesMax = bufferBytes(32 << 20);
+const unreadBytesMax = bufferBytes("catchUpResponses");
 /** The event batch is sent once it holds this many bytes, or this many deliveries (one event for one watcher). */
 const batchBytesMax = 4 << 20;
 const deliveriesMax = 100_000;

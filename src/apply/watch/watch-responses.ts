@@ -22,9 +22,9 @@ const writableThresholdMin = 4 << 10;
  * Maximum total of unread bytes on streams that have not yet asked the network front end to report when their send
  * buffer has nearly drained (a Writable record).
  */
-const untrackedBytesMax = bufferBytes(256 << 20);
+const untrackedBytesMax = bufferBytes("untrackedWatchResponses");
 const streamBytesMax = 128 << 10;
-const totalBytesMax = bufferBytes(128 << 20);
+const totalBytesMax = bufferBytes("watchResponses");
 /** Maximum size of a response's fields, excluding its header, cancel reason and events. */
 const fieldsBytesMax = 11 + 2 + 2 + 11 + 2;
 /** Maximum size of a response before its events. */

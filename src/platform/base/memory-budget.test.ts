@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bufferBytes, memoryBudget, MemoryBudget, memoryLimitBytesMin } from "./memory-budget.js";
+import { bufferBytes, fullBufferMib, memoryBudget, MemoryBudget, memoryLimitBytesMin } from "./memory-budget.js";
 
 const mib = 2 ** 20;
 
@@ -17,7 +17,7 @@ test("without a limit, every size has its full value", () => {
     reusedBytesMax: 4 * mib,
     cacheBytes: Infinity,
   });
-  assert.equal(bufferBytes(64 * mib), 64 * mib);
+  assert.equal(bufferBytes("overlay"), 64 * mib);
 });
 
 test("limits are divided as docs/tuning.md says", () => {
@@ -41,6 +41,14 @@ test("the key index and concurrent responses fit every limit, and no share shrin
     for (const share of ["bufferShare", "keyIndexBytesMax", "responseBytesMax", "largeResponsesMax"] as const)
       assert.ok(budget[share] >= previous[share], `${share} at ${limit}`);
     previous = budget;
+  }
+});
+
+test("all queues and buffers together take at most 85% of any limit", () => {
+  const fullMib = Object.values(fullBufferMib).reduce<number>((sum, each) => sum + each, 0);
+  for (const limitMib of [256, 1000, 4096, 65_536]) {
+    const totalMib = fullMib * new MemoryBudget(limitMib * mib).bufferShare;
+    assert.ok(totalMib <= 0.85 * limitMib, `${totalMib} of ${limitMib} MiB`);
   }
 });
 

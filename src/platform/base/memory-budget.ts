@@ -1,9 +1,9 @@
 /**
  * Divides a member's memory limit among its heaps, buffers, responses and key index (docs/tuning.md#memory-limits).
  *
- * A queue or buffer declares the size that suits a large machine, and passes it through `bufferBytes`:
+ * Each queue or buffer has a row in `fullBufferMib`, and gets its size from `bufferBytes`:
  *
- *   const waitingBytesMax = bufferBytes(64 << 20);
+ *   const bytesMax = bufferBytes("writeQueue");
  *
  * Thread: any. Only a member has a limit. In tools, unit tests and the simulation, every size keeps its full value.
  */
@@ -14,12 +14,53 @@ const mib = 2 ** 20;
 export const memoryLimitBytesMin = 256 * mib;
 /** Memory that does not depend on the limit: the runtime, its threads, and the pages of the program. */
 const fixedBytes = 128 * mib;
-/** Buffers have their full size from this limit on. Together they come to about three quarters of it. */
+/** Buffers have their full size from this limit on. */
 const fullBuffersLimitBytes = 4096 * mib;
 /** Below this limit, time is traded for memory: large reads run one at a time, and heaps are collected more often. */
 const smallLimitBytes = 1024 * mib;
 /** gRPC's limit on a message, as etcd configures it. */
 const grpcMessageBytesMax = 2 ** 31 - 1;
+
+/**
+ * Size of each queue and buffer on a large machine. Together they fit the limit. The key index and large responses are
+ * limited separately, so a load that fills all three at once would exceed it.
+ */
+export const fullBufferMib = {
+  // Calls that have not been proposed or served yet.
+  edgeCalls: 64,
+  connectionWindow: 16,
+  writeQueue: 256,
+  heldCalls: 64,
+  handedOverCalls: 256,
+  callsBeforeApplyMailbox: 64,
+  writesInCheck: 16,
+  readsBeforeReadIndex: 64,
+  readsBeforeAppliedIndex: 64,
+  rangeStreamRequests: 64,
+  // Proposals and entries. Several of these limits count the same entries.
+  leaderlessProposals: 64,
+  heldPeerProposals: 64,
+  resendableProposals: 64,
+  applyingEntries: 64,
+  unappliedEntries: 256,
+  raftLog: 256,
+  pendingEntries: 64,
+  applyMailbox: 64,
+  backupEntries: 64,
+  replayMailbox: 64,
+  // Writes that the database has not committed.
+  transaction: 32,
+  overlay: 64,
+  segmentPool: 16,
+  rebuildPool: 64,
+  // Responses that clients have not read. Several of these limits count the same responses.
+  pendingReplies: 256,
+  untrackedWatchResponses: 256,
+  watchResponses: 128,
+  catchUpResponses: 32,
+  gatewayMailbox: 64,
+  gatewayResponses: 256,
+} as const;
 
 export class MemoryBudget {
   /** Infinity if there is no limit. */
@@ -77,7 +118,7 @@ export function memoryBudget(): MemoryBudget {
   return new MemoryBudget(typeof limitBytes === "number" ? limitBytes : Infinity);
 }
 
-/** Returns the size, in this process, of a queue or buffer that has `fullBytes` without a limit. */
-export function bufferBytes(fullBytes: number): number {
-  return Math.floor(fullBytes * memoryBudget().bufferShare);
+/** Returns the size of a queue or buffer in this process. */
+export function bufferBytes(name: keyof typeof fullBufferMib): number {
+  return Math.floor(fullBufferMib[name] * mib * memoryBudget().bufferShare);
 }

@@ -19,7 +19,7 @@ import { copyFile, digestBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-data-dir.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
 
-const mailboxBytes = bufferBytes(64 << 20);
+const mailboxBytes = bufferBytes("replayMailbox");
 /** Maximum number of bytes sent to the apply loop before waiting for it to catch up. */
 const sentBytesMax = 8 << 20;
 

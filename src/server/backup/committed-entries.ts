@@ -9,7 +9,7 @@ import type { ApplyProgress } from "../../apply/index.js";
 import { bufferBytes, type EntryBatch } from "../../platform/base/index.js";
 import { encodeBatches, type EntriesPart, type Point, type TimedBatch } from "../../backup/index.js";
 
-const bytesMax = bufferBytes(64 << 20);
+const bytesMax = bufferBytes("backupEntries");
 /** Entries older than `keptMs` are dropped while the buffer holds more than `keptBytes`. */
 const keptMs = 60_000;
 const keptBytes = 1 << 20;

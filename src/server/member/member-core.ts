@@ -45,7 +45,7 @@ import type { MemberCounters, MemberState, MemberDependencies } from "./member-d
 const leaseCheckpointMs = 5 * 60 * 1000;
 
 /** Maximum bytes of forwarded proposals that are held. Further ones are dropped and time out. */
-const heldBytesMax = bufferBytes(64 << 20);
+const heldBytesMax = bufferBytes("heldPeerProposals");
 
 /** Notified of auth changes and logins after the core has processed them. */
 export interface AuthListener {

@@ -14,14 +14,14 @@ const raftLimits: RaftLimits = {
   windowAppendsMax: 512,
   windowBytesMax: memoryBudget().backlogBytesMax,
   // A round trip to the apply thread takes milliseconds, so a small value would limit throughput.
-  applyingBytesMax: bufferBytes(64 << 20),
+  applyingBytesMax: bufferBytes("applyingEntries"),
   // Without this limit, proposals forwarded to a leader whose apply thread has stalled would exhaust its memory. The
   // lower bound has room for the backlogs of seven members with the smallest memory limit.
-  unappliedBytesMax: Math.max(48 << 20, bufferBytes(256 << 20)),
+  unappliedBytesMax: Math.max(48 << 20, bufferBytes("unappliedEntries")),
 };
 
 /** Default size of the Raft log, in bytes, at which it is truncated early. */
-const defaultLogBytesMax = bufferBytes(256 << 20);
+const defaultLogBytesMax = bufferBytes("raftLog");
 /**
  * Memory available to the process. Up to a quarter of it may hold Raft entries that followers will need after the
  * snapshot that they are receiving, while writes continue.

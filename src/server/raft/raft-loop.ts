@@ -31,7 +31,7 @@ import type { SnapshotSender } from "./snapshot-sender.js";
 import { WalWrites, type LogWriter } from "./wal-writes.js";
 
 /** Maximum bytes of a leader's entries not yet passed to the apply thread. Above it, no more calls are accepted. */
-const pendingBytesMax = bufferBytes(64 << 20);
+const pendingBytesMax = bufferBytes("pendingEntries");
 /** The same for a follower's entries, which come from the backlogs of all members. */
 const backlogBytesMax = 4 * memoryBudget().backlogBytesMax;
 /** Estimated memory of a WAL write in flight, in addition to its entries. */

@@ -19,7 +19,7 @@ import { minimumTtl } from "../../state/lease/index.js";
 import type { Mailboxes } from "./apply-channel.js";
 
 /** Capacity of the mailbox to the apply thread. When it is full, the main thread applies backpressure. */
-const toApplyBytesMax = bufferBytes(64 << 20);
+const toApplyBytesMax = bufferBytes("applyMailbox");
 /**
  * The mailbox from the apply thread has no effective limit, because lease events must be sent before the responses to
  * their entries. It cannot grow indefinitely: events come from entries, which this thread supplies.

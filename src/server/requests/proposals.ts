@@ -20,7 +20,7 @@ import type { ErrorSink } from "./replies.js";
 import type { Waiters } from "./waiters.js";
 
 /** Size of the proposals held while there is no leader, above which further writes wait. */
-const leaderlessBytesMax = bufferBytes(64 << 20);
+const leaderlessBytesMax = bufferBytes("leaderlessProposals");
 
 interface ProposalsOptions {
   readonly node: Pick<RaftNode, "leader" | "transferee" | "term" | "propose">;

@@ -17,7 +17,7 @@ import type { ErrorSink } from "./replies.js";
 const retryMs = 500;
 
 /** Maximum total size of waiting reads. */
-const waitingBytesMax = bufferBytes(64 << 20);
+const waitingBytesMax = bufferBytes("readsBeforeReadIndex");
 
 /** Receives true if a quorum confirmed the ReadIndex, or false on timeout, and the time at which it was started. */
 export type ConfirmationDone = (isConfirmed: boolean, startMs: number) => void;

@@ -50,9 +50,9 @@ const priorityGapMax = 2 * applyGapMax;
  */
 const pendingBytesMax = memoryBudget().backlogBytesMax;
 /** Maximum size of the calls that wait for room in the apply thread's mailbox. */
-const heldCallBytesMax = bufferBytes(64 << 20);
+const heldCallBytesMax = bufferBytes("callsBeforeApplyMailbox");
 /** Size of the writes that wait for a check, above which further writes wait in the write queue. */
-const checkingBytesMax = bufferBytes(16 << 20);
+const checkingBytesMax = bufferBytes("writesInCheck");
 
 interface RequestsOptions {
   readonly config: Config;

@@ -22,7 +22,7 @@ import { decodeUint64 } from "./uint64.js";
 const consistentIndexText = latin1Of(metaKey.consistentIndex);
 const termText = latin1Of(metaKey.term);
 /** Maximum bytes of unused blocks kept for the next transaction. */
-const poolBytesMax = bufferBytes(64 << 20);
+const poolBytesMax = bufferBytes("rebuildPool");
 
 /** Describes an environment to create. Its map gets the same size as that of a backend with this quota. */
 export interface NewEnvironment {

@@ -45,7 +45,7 @@ import { growthRoomOf } from "./volume.js";
 import { Waiters } from "./waiters.js";
 
 /** Maximum bytes of unused blocks kept for later segments. */
-const poolBytesMax = bufferBytes(16 << 20);
+const poolBytesMax = bufferBytes("segmentPool");
 /** Number of elements of `ReusableSpace`. The last is for values of 128 MiB. */
 const reusableClasses = 16;
 /** Minimum size of the recently freed pages for which an otherwise empty commit is made. */
