@@ -44,11 +44,11 @@ test("the key index and concurrent responses fit every limit, and no share shrin
   }
 });
 
-test("all queues and buffers together take at most 85% of any limit", () => {
+test("all queues and buffers together take at most 80% of any limit", () => {
   const fullMib = Object.values(fullBufferMib).reduce<number>((sum, each) => sum + each, 0);
   for (const limitMib of [256, 1000, 4096, 65_536]) {
     const totalMib = fullMib * new MemoryBudget(limitMib * mib).bufferShare;
-    assert.ok(totalMib <= 0.85 * limitMib, `${totalMib} of ${limitMib} MiB`);
+    assert.ok(totalMib <= 0.8 * limitMib, `${totalMib} of ${limitMib} MiB`);
   }
 });
 
