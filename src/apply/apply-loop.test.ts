@@ -81,6 +81,7 @@ async function openLoop(
   const loop = new ApplyLoop({
     installer: { install: () => Promise.reject(new Error("no snapshot is expected")) },
     applier: harness.applier,
+    leases: { attachedKeys: 0, attachedKeyBytes: 0 },
     calls: harness.calls,
     watches: harness.watches,
     store: harness.store,

@@ -11,8 +11,9 @@
  */
 import { copyOf } from "../platform/base/index.js";
 import { InboxBuffer, inboxBytesUsual, mailboxPrefixBytes, type ReplyBatchWriter } from "../platform/native/index.js";
+import type { LeaseTable } from "../state/lease/index.js";
 import type { Backend } from "../storage/backend/index.js";
-import type { MvccStore } from "../storage/mvcc/index.js";
+import { tombstoneBytesOf, type MvccStore } from "../storage/mvcc/index.js";
 import type { Applier } from "./write/applier.js";
 import type { LeaseEvents } from "./leases/lease-events.js";
 import type { Authorizer } from "./requests/authorizer.js";
@@ -66,6 +67,7 @@ interface ApplyLoopOptions {
   readonly watches: Watches;
   readonly store: MvccStore;
   readonly backend: Backend;
+  readonly leases: Pick<LeaseTable, "attachedKeys" | "attachedKeyBytes">;
   readonly leaseEvents: LeaseEvents;
   /** Makes the current revision, permissions and lease keys visible to the main thread. */
   readonly publishState: () => void;
@@ -323,7 +325,7 @@ export class ApplyLoop {
 
   /** Reports the applied index, the revisions and the database size to the main thread. */
   reportProgress(): void {
-    const { applier, backend, store, watches, toMain } = this.#options;
+    const { applier, backend, leases, store, watches, toMain } = this.#options;
     const progress = this.#progress;
     const sizes = backend.sizes();
     progress.appliedIndex = applier.appliedIndex;
@@ -334,6 +336,8 @@ export class ApplyLoop {
     progress.dbSizeInUse = sizes.inUse;
     progress.watchStreams = watches.streams;
     progress.keyIndexBytes = store.indexUsedBytes;
+    const meanKeyBytes = Math.ceil(leases.attachedKeyBytes / Math.max(1, leases.attachedKeys));
+    progress.leaseTombstoneBytes = leases.attachedKeys * tombstoneBytesOf(meanKeyBytes);
     progress.isBackendFull = backend.isFull;
     writeProgress(this.#progressView, progress);
     // If the main thread's mailbox is full, the next loop iteration retries.

@@ -248,6 +248,7 @@ export class ApplyThread {
       watches,
       store,
       backend,
+      leases: opened.leases,
       leaseEvents,
       publishState,
       authorizer,

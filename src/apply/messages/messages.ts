@@ -16,7 +16,7 @@
  *     u32 kind = 7, u32 0, f64 index
  *   PROGRESS apply → main: only the newest matters, so older ones may be lost
  *     u32 kind = 3, u32 0, then f64 each: appliedIndex, flushedIndex, revision, compactRevision,
- *     dbSize, dbSizeInUse, watchStreams, keyIndexBytes, isBackendFull
+ *     dbSize, dbSizeInUse, watchStreams, keyIndexBytes, isBackendFull, leaseTombstoneBytes
  *   LEASES   apply → main: see `lease-events.ts`
  *   ACCESS   apply → main: see `access-events.ts`
  *
@@ -50,7 +50,7 @@ const callsHeaderBytes = 48;
 const installBytes = 24;
 const limitBytes = 16;
 const callerHeaderBytes = 24;
-export const progressMessageBytes = 80;
+export const progressMessageBytes = 88;
 const bufferBytesMin = 1 << 16;
 
 /** The main thread's Raft state at the time it forwards calls. */
@@ -315,6 +315,8 @@ export interface ApplyProgress {
   keyIndexBytes: number;
   /** Whether no entry can be applied until the backend has flushed. */
   isBackendFull: boolean;
+  /** Estimate of the space that the database needs if all leases end. */
+  leaseTombstoneBytes: number;
 }
 
 /** Returns the initial progress, before anything is applied. */
@@ -329,6 +331,7 @@ export function emptyProgress(): ApplyProgress {
     watchStreams: 0,
     keyIndexBytes: 0,
     isBackendFull: false,
+    leaseTombstoneBytes: 0,
   };
 }
 
@@ -345,6 +348,7 @@ export function writeProgress(into: DataView, progress: ApplyProgress): number {
   into.setFloat64(56, progress.watchStreams, true);
   into.setFloat64(64, progress.keyIndexBytes, true);
   into.setFloat64(72, Number(progress.isBackendFull), true);
+  into.setFloat64(80, progress.leaseTombstoneBytes, true);
   return progressMessageBytes;
 }
 
@@ -361,4 +365,5 @@ export function readProgress(from: DataView, start: number, into: ApplyProgress)
   into.watchStreams = from.getFloat64(start + 56, true);
   into.keyIndexBytes = from.getFloat64(start + 64, true);
   into.isBackendFull = from.getFloat64(start + 72, true) !== 0;
+  into.leaseTombstoneBytes = from.getFloat64(start + 80, true);
 }

@@ -9,6 +9,7 @@
  *
  * Thread: main.
  */
+import type { ApplyProgress } from "../../apply/index.js";
 import type { EntryBatch } from "../../platform/base/index.js";
 import { reusableBytesFor, volumeShares } from "../../storage/backend/index.js";
 import type { Wal } from "../../storage/wal/index.js";
@@ -46,8 +47,7 @@ const Margin = {
 interface DiskSpaceOptions {
   readonly volumes: Pick<DataVolumes, "usage" | "reserve">;
   readonly wal: Pick<Wal, "room" | "segmentBytes">;
-  /** `flushedIndex` is the last entry that the database has flushed to disk. */
-  readonly progress: { readonly flushedIndex: number };
+  readonly progress: Readonly<Pick<ApplyProgress, "flushedIndex" | "leaseTombstoneBytes">>;
   /** Called when the free space could not be read or reserved. */
   readonly failed: (error: unknown) => void;
 }
@@ -212,10 +212,13 @@ export class DiskSpace {
 
   /** Returns whether the entries in flight, `bytes` more and the tombstones fit, and leave `margin` times the floor. */
   #fits(bytes: number, margin: number, largestBytes = 0, tombstoneBytes = 0): boolean {
-    const { wal } = this.#options;
+    const { progress, wal } = this.#options;
+    // The expiry of a lease cannot be rejected, so puts must leave room for it.
+    const leaseBytes = margin >= Margin.Client ? progress.leaseTombstoneBytes : 0;
     const { freeBytes, reservedBytes, reusable, walFreeBytes, isOneVolume } = this.#usage;
     const newBytes = bytes + this.#admitted + this.#admittedBeforePoll;
-    const databaseBytes = this.#databaseBytesInFlight(newBytes) + tombstoneBytes + margin * this.#shares.floorBytes;
+    const databaseBytes =
+      this.#databaseBytesInFlight(newBytes) + tombstoneBytes + leaseBytes + margin * this.#shares.floorBytes;
     const walBytes = newBytes + margin * walFloorShare * wal.segmentBytes;
     // The free space that the WAL takes if its segments are full.
     const growthBytes = wal.segmentBytes + segmentBytesPerByte * (this.#walBytesSincePoll + walBytes);

@@ -11,6 +11,7 @@ export class FakeDisk {
   reusable: number[] = [];
   canReserve = true;
   flushedIndex = 0;
+  leaseTombstoneBytes = 0;
   walRoom: WalRoom = { pendingBytes: 0, currentBytes: 64 << 20, spareBytes: 64 << 20, releasableIndex: Infinity };
   readonly space: DiskSpace = new DiskSpace({ volumes: this, wal: this, progress: this, failed: assert.ifError });
 

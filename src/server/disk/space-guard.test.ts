@@ -35,6 +35,7 @@ class Harness {
   nowMs = 0;
   unblocked = 0;
   dropped = 0;
+  tombstoneBytes = 0;
   readonly view = { isServingLearner: false };
   readonly guard: SpaceGuard;
   /** Calls that failed with an error. */
@@ -54,7 +55,7 @@ class Harness {
       {
         ...dependencies,
         logger,
-        apply: { ...dependencies.apply, progress },
+        apply: { ...dependencies.apply, progress, tombstoneBytes: () => Promise.resolve(this.tombstoneBytes) },
         alarmBoard: { read: () => this.active },
         disk: this.disk.space,
         view: this.view,
@@ -251,4 +252,14 @@ test("a member with space rejects puts at once while no quorum has any, and rais
   assert.equal(harness.exceeds(RequestField.Put, put(1)), true);
   harness.guard.rejectWithNoSpace(1);
   assert.deepEqual([harness.raised, [...harness.failed.keys()]], [0, [1]]);
+});
+
+test("a member with space accepts only small deletes while its peers are full", async () => {
+  const harness = Object.assign(new Harness("0", 0), { tombstoneBytes: 2 ** 20 });
+  const { guard, withdrawal } = harness;
+  assert.deepEqual([guard.admitsAnyDelete, await guard.admitDelete([])], [true, true]);
+  withdrawal.arePeersFull = true;
+  assert.deepEqual([guard.admitsAnyDelete, await guard.admitDelete([])], [false, false]);
+  harness.tombstoneBytes = 1000;
+  assert.equal(await guard.admitDelete([]), true);
 });

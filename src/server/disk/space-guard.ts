@@ -42,6 +42,8 @@ type Dependencies = Pick<
 const blindClearsMax = 10;
 /** Upper estimate of the bytes of a key's tombstone per byte that the key takes in the key index. */
 const tombstoneBytesPerIndexByte = 3;
+/** Limit on the tombstones of a delete if only the peers are full, so that this member's own space says nothing. */
+const tombstoneBytesForPeersMax = 256 << 10;
 /** The first byte of each kind of entry that can add data. */
 const addingTags = [RequestField.Put, RequestField.Txn, RequestField.LeaseGrant].map((field) => field * 8 + 2);
 
@@ -198,12 +200,15 @@ export class SpaceGuard {
   /** Whether the disk has room for the tombstones of all keys. If not, deletes must pass `admitDelete`. */
   get admitsAnyDelete(): boolean {
     const { keyIndexBytes } = this.#dependencies.apply.progress;
+    if (this.#dependencies.withdrawal.arePeersFull) return false;
     return this.#disk?.hasRoomForTombstones(tombstoneBytesPerIndexByte * keyIndexBytes) !== false;
   }
 
   /** Resolves to whether the disk has room to delete the keys in `ranges`. */
   async admitDelete(ranges: readonly KeyRange[]): Promise<boolean> {
     const bytes = (await this.#dependencies.apply.tombstoneBytes?.(ranges)) ?? 0;
+    const hasMoreSpace = this.#dependencies.withdrawal.arePeersFull && this.#disk?.isLow === false;
+    if (hasMoreSpace && bytes > tombstoneBytesForPeersMax) return false;
     return bytes === 0 || this.#disk?.admitTombstones(bytes) !== false;
   }
 

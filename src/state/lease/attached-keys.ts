@@ -37,6 +37,7 @@ export class AttachedKeys {
   #firstFree = none;
   #end = 0;
   #count = 0;
+  #keyBytes = 0;
   readonly #walks = new Set<KeyWalk>();
   /**
    * Cache for `every`, by lease slot: all keys from list item `from` onward have passed the check identified by `by`.
@@ -52,6 +53,9 @@ export class AttachedKeys {
   /** Number of keys attached to any lease. */
   get count(): number {
     return this.#count;
+  }
+  get keyBytes(): number {
+    return this.#keyBytes;
   }
 
   countOf(slot: number): number {
@@ -189,6 +193,7 @@ export class AttachedKeys {
     this.#length[item] = end - start;
     this.#hash[item] = hash;
     this.#count++;
+    this.#keyBytes += end - start;
     this.#linkToTable(item);
     this.#linkToLease(item, slot);
   }
@@ -201,6 +206,7 @@ export class AttachedKeys {
     this.#next[item] = this.#firstFree;
     this.#firstFree = item;
     this.#count--;
+    this.#keyBytes -= this.#length[item]!;
   }
 
   #linkToLease(item: number, slot: number): void {

@@ -88,6 +88,10 @@ export class LeaseTable {
   get attachedKeys(): number {
     return this.#keys.count;
   }
+  /** Total length of those keys. */
+  get attachedKeyBytes(): number {
+    return this.#keys.keyBytes;
+  }
 
   has(low: number, high: number): boolean {
     return this.#ids.find(low, high) !== -1;

@@ -56,4 +56,4 @@ export { cursorItem, KeyIndex, KeyIndexCursor } from "./key-index.js";
 export { KeyValueReader } from "./key-value.js";
 export { RangeScan } from "./range-scan.js";
 export { readRevisions } from "./restore.js";
-export { MvccStore } from "./store.js";
+export { MvccStore, tombstoneBytesOf } from "./store.js";

@@ -37,6 +37,9 @@ import { readRevisions, restoreFrom, restoreIndex } from "./restore.js";
 const visitMax = 1024;
 /** Upper estimate of the bytes that a tombstone's encoding adds to its key. */
 const tombstoneFramingBytes = 4;
+
+/** Returns the space that the tombstone of a key of this length takes in the database. */
+export const tombstoneBytesOf = (keyBytes: number): number => storedBytesOf(keyBytes + tombstoneFramingBytes);
 /** In a large transaction, `keysChanging` is called each time this many more changes have been made. */
 const changesPerNotification = 1024;
 
@@ -189,7 +192,7 @@ export class MvccStore implements Revisions {
     for (const { key, rangeEnd } of ranges) {
       cursor.seek(key, 0, key.length, rangeEnd, 0, rangeEnd.length, Infinity);
       for (let state = cursor.next(1); state !== cursorEnd; state = cursor.next(1)) {
-        if (state === cursorItem) bytes += storedBytesOf(cursor.keyEnd - cursor.keyStart + tombstoneFramingBytes);
+        if (state === cursorItem) bytes += tombstoneBytesOf(cursor.keyEnd - cursor.keyStart);
         if (++steps % visitMax !== 0) continue;
         cursor.pause();
         await pause();

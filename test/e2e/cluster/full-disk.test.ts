@@ -184,17 +184,18 @@ for (const [count, tierTest] of [
 const numberedKey = (i: number): string => String(i).padStart(7, "0").padEnd(1200, "k");
 
 /** Puts `numberedKey(numberOf(0))`, `numberedKey(numberOf(1))` and so on until NOSPACE lasts. Returns their number. */
-async function fillWithKeys(member: ClusterMember, numberOf = (i: number) => i): Promise<number> {
+async function fillWithKeys(member: ClusterMember, numberOf = (i: number) => i, lease = 0n): Promise<number> {
   const client = new GrpcClient(member.clientPort);
   const put = (i: number) => ({
-    request: { case: "requestPut" as const, value: { key: Buffer.from(numberedKey(numberOf(i))) } },
+    request: { case: "requestPut" as const, value: { key: Buffer.from(numberedKey(numberOf(i))), lease } },
   });
   let count = 0;
   await until(async () => {
     for (; ; count += 50) {
       const success = Array.from({ length: 50 }, (_, i) => put(count + i));
       const { status, message } = await client.unary("/etcdserverpb.KV/Txn", encodeTxnRequest({ success }));
-      if (status !== 0) return message === noSpaceText && statfsSync(member.dataDir).bavail * 4096 < 3e6;
+      const keptBytes = lease === 0n ? 0 : (count * 4096) / 3;
+      if (status !== 0) return message === noSpaceText && statfsSync(member.dataDir).bavail * 4096 < 3e6 + keptBytes;
     }
   }, "the volume is full").finally(() => client.close());
   return count;
@@ -225,6 +226,18 @@ for (const [count, tierTest] of [
       for (const each of cluster.members) await each.callWithRetry("KV/Put", { key });
     },
   );
+
+test("a lease whose keys have filled the volume can end", async (t) => {
+  const cluster = await startOnEqualVolumes(t, 1, 50);
+  if (cluster === null) return t.skip("cannot mount a disk on this machine");
+  const member = cluster.members[0]!;
+  await member.call("Lease/LeaseGrant", { ID: "1", TTL: "3600" });
+  const keys = await fillWithKeys(member, undefined, 1n);
+  assert.ok(keys > 3000, `${keys} keys`);
+  await member.call("Lease/LeaseRevoke", { ID: "1" });
+  await compactAt(member, await member.status());
+  await member.callWithRetry("KV/Put", { key });
+});
 
 test("a compaction that removes one record from each page fits on a full volume", async (t) => {
   const cluster = await startOnEqualVolumes(t, 1, 50);
