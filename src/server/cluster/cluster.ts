@@ -126,9 +126,10 @@ export class Cluster implements TimeoutErrorSource {
     if (this.view.removed.has(this.#options.identity.memberId)) this.#options.removed();
   }
 
-  /** Whether a peer runs etcd or an early build of etcd-ts. Null if only a peer that has not connected yet might. */
+  /** Whether a started peer runs etcd or an early build of etcd-ts. Null if only one that has not connected might. */
   get isMixed(): boolean | null {
-    const support = this.view.others.map(({ id }) => this.#options.network.supportsReplacement(id));
+    const started = this.view.others.filter(({ name }) => name !== "");
+    const support = started.map(({ id }) => this.#options.network.supportsReplacement(id));
     return support.includes(false) || (support.includes(null) ? null : false);
   }
 
