@@ -119,13 +119,17 @@ const streams: readonly Case[] = [
     etcdLate: `${responded(1)}, ${reset(1, "NO_ERROR")}, ${goaway(protocol)}`,
     ours: `${responded(1)}, open`,
   },
-  same(
-    "a thousand empty DATA frames before the message",
-    `${responded(1)}, open`,
-    open(1),
-    ...Array.from({ length: 1000 }, () => rawFrame(Data, 0, 1)),
-    rawFrame(Data, endOfStream, 1, body),
-  ),
+  {
+    name: "a thousand empty DATA frames before the message",
+    frames: [
+      open(1),
+      ...Array.from({ length: 1000 }, () => rawFrame(Data, 0, 1)),
+      rawFrame(Data, endOfStream, 1, body),
+    ],
+    etcd: `${responded(1)}, open`,
+    etcdLate: `${responded(1)}, ${reset(1, "NO_ERROR")}, open`,
+    ours: `${responded(1)}, open`,
+  },
   closed("padding longer than its frame", protocol, open(1, watchPath), rawFrame(Data, 8, 1, Buffer.of(9, 1, 2))),
   closed("padding without a length", "FRAME_SIZE_ERROR", open(1, watchPath), rawFrame(Data, 8, 1)),
   same(

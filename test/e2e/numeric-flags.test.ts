@@ -82,8 +82,13 @@ interface Outcome {
   readonly log: string;
 }
 
-/** Starts a server and takes the steps. It is killed after `msMax`. */
-async function outcomeOf(command: readonly string[], flags: readonly string[], msMax = hangMs): Promise<Outcome> {
+/** Starts a server and takes the steps. It is then killed, unless it `mustExit` by itself within `msMax`. */
+async function outcomeOf(
+  command: readonly string[],
+  flags: readonly string[],
+  msMax = hangMs,
+  mustExit = false,
+): Promise<Outcome> {
   const dir = await temporaryDir();
   const [port] = await freePorts(1);
   // These make the validity of certificates and the interval of hash checks take effect.
@@ -103,6 +108,7 @@ async function outcomeOf(command: readonly string[], flags: readonly string[], m
         () => passed.push(name),
         () => {},
       );
+  if (mustExit) await member.exited;
   clearTimeout(timer);
   const { code } = await member.kill();
   await dir.remove();
@@ -130,7 +136,7 @@ for (const [extreme, values] of Object.entries(extremes)) {
 
   test(`${extreme}: etcd does not work with the values that we reject`, { skip }, async () => {
     for (const flag of flags.filter((flag) => isEtcdFlag(flag) && !accepted.includes(flag))) {
-      const { passed, rejection, log } = await outcomeOf(etcd, [flag]);
+      const { passed, rejection, log } = await outcomeOf(etcd, [flag], hangMs, true);
       if (rejection === null) assert.match(log, /^panic: /m, `${flag} passes ${passed.join()}`);
       else assert.equal(rejectionOf(flag), rejection, flag);
     }
