@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ErrNoLeader, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
-import { encodeLeaseKeepAliveRequest } from "../../proto/index.js";
+import { decodeLeaseGrantRequest, encodeLeaseGrantRequest, encodeLeaseKeepAliveRequest } from "../../proto/index.js";
 import type { EtcdServer } from "../../server/index.js";
 import { LeaseService } from "./lease-service.js";
 
@@ -50,6 +50,25 @@ class Harness {
     this.service.message(callId, message, 0, message.length);
   }
 }
+
+test("a grant is proposed with this member's minimum TTL, so that no leader expires it earlier", () => {
+  const proposed: unknown[] = [];
+  const requests = {
+    newLeaseId: () => 7n,
+    propose: (_field: number, grant: Uint8Array) => proposed.push(decodeLeaseGrantRequest(grant)),
+  };
+  const core = { leases: { ttlMin: 8, subscribe: () => {} }, requests };
+  // The fake has only the parts of the server that a grant uses.
+  const service = new LeaseService({ core } as unknown as EtcdServer);
+  for (const request of [{ TTL: 1 }, { ID: -5n, TTL: 60 }]) {
+    const message = encodeLeaseGrantRequest(request);
+    service.grant(message, 0, message.length, 1, 0);
+  }
+  assert.deepEqual(proposed, [
+    { ID: 7n, TTL: 8 },
+    { ID: -5n, TTL: 60 },
+  ]);
+});
 
 test("forwards requests one at a time, and ends the stream after the last response", () => {
   const harness = new Harness();

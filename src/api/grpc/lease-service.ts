@@ -13,17 +13,15 @@ import {
   decodeLeaseGrantRequest,
   decodeLeaseKeepAliveRequest,
   decodeLeaseTimeToLiveRequest,
+  encodeLeaseGrantRequest,
   highOf,
   LeaseKeepAliveRequestDescriptor,
   lowOf,
   RequestField,
   validate,
-  writeVarint64,
 } from "../../proto/index.js";
 import type { ErrorSink, LeaseListener, MemberCore } from "../../server/index.js";
 
-/** Protobuf tag of LeaseGrantRequest.ID, a varint. */
-const grantIdTag = 0x10;
 /**
  * Maximum number of queued requests across all streams. When it is exceeded, the stream with the most is failed. There
  * is no per-stream limit, because clientv3 renews all of a client's leases on one stream and sends those that are due
@@ -80,7 +78,6 @@ export class LeaseService implements LeaseListener {
   readonly #streams = new Map<number, Stream>();
   readonly #waiting = new Set<number>();
   #queuedCount = 0;
-  #scratch = new Uint8Array(256);
 
   constructor(server: LeaseServiceOwner) {
     this.#server = server;
@@ -92,16 +89,11 @@ export class LeaseService implements LeaseListener {
    * proposed.
    */
   grant(bytes: Uint8Array, start: number, end: number, callId: number, caller: number): EtcdError | null {
-    const { requests } = this.#server.core;
-    if (decodeLeaseGrantRequest(bytes, start, end).ID !== 0n)
-      return requests.propose(RequestField.LeaseGrant, bytes, start, end, callId, caller);
-    // Append the ID field. In protobuf, the last occurrence of a field wins.
-    const length = end - start;
-    if (length + 11 > this.#scratch.length) this.#scratch = new Uint8Array(2 * length + 11);
-    this.#scratch.set(bytes.subarray(start, end));
-    this.#scratch[length] = grantIdTag;
-    const messageEnd = writeVarint64(requests.newLeaseId(), this.#scratch, length + 1);
-    return requests.propose(RequestField.LeaseGrant, this.#scratch, 0, messageEnd, callId, caller);
+    const { leases, requests } = this.#server.core;
+    const { ID, TTL } = decodeLeaseGrantRequest(bytes, start, end);
+    // The leader's minimum may be lower than the one that this member reports to the client.
+    const grant = encodeLeaseGrantRequest({ ID: ID || requests.newLeaseId(), TTL: Math.max(TTL, leases.ttlMin) });
+    return requests.propose(RequestField.LeaseGrant, grant, 0, grant.length, callId, caller);
   }
 
   timeToLive(callId: number, bytes: Uint8Array, start: number, end: number): void {

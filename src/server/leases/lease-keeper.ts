@@ -14,7 +14,7 @@ import { appliedBefore, InternalCallWriter, InternalOp, type LeaseAccess, readLe
 import type { Prng } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { EtcdError } from "../../proto/errors/index.js";
-import { LeaseClock, leaseIdOf, Renewal, signedLeaseIdOf } from "../../state/lease/index.js";
+import { LeaseClock, leaseIdOf, minimumTtl, Renewal, signedLeaseIdOf } from "../../state/lease/index.js";
 import type { LeaseStatus, PeerNetwork } from "../../peer/index.js";
 import {
   encodeLeaseCheckpointRequest,
@@ -187,6 +187,11 @@ export class LeaseKeeper {
   /** Number of leases known to the main thread. */
   get count(): number {
     return this.#clock.count;
+  }
+
+  /** The shortest TTL that this member grants, in seconds. */
+  get ttlMin(): number {
+    return minimumTtl(this.#options.config);
   }
 
   has(id: bigint): boolean {
