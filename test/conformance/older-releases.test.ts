@@ -110,6 +110,8 @@ async function switchAndSwitchBack(round: Round, t: TestContext): Promise<void> 
       const send = async (step: Step): Promise<void> => {
         // A Downgrade request could cancel the way back.
         if (isExtension(step) || step.method.name === "Downgrade" || stopsEtcd(step, session.requestOf(step))) return;
+        // etcd 3.6.0 lists a learner as a voter after an update, and then waits forever to make it the leader.
+        if (step.method.name === "MoveLeader") return;
         load.overlap(step);
         await session.send(step);
       };

@@ -14,5 +14,8 @@ export async function writeUntilOffline(full: ClusterMember, other: ClusterMembe
   // The entries are too large for the member. Their puts are never executed, so the keys stay as they are.
   const failure = [{ request_put: { key: base64("filler"), value: "A".repeat(2e6) } }];
   for (let i = 0; i < 3; i++) await other.callWithRetry("KV/Txn", { failure });
-  await until(() => log.findLast(isStateChange)!.includes(offlineMessage), `${full.name} goes offline`);
+  await until(
+    () => log.findLast(isStateChange)!.includes(offlineMessage),
+    () => [`${full.name} goes offline`, ...log.slice(-20)].join("\n"),
+  );
 }

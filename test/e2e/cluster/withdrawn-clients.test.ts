@@ -252,10 +252,15 @@ etcdTest("clientv3 fails no put during a drain, with one endpoint or three", asy
     await progress();
     await drain(a);
     await progress();
-    const [servedBefore, sentBefore] = [await servedPuts(), load.sent];
-    await progress();
-    const share = ((await servedPuts()) - servedBefore) / (load.sent - sentBefore);
-    assert.ok(members.length === 1 ? share > 0.5 : share < 0.1, `the drained member served ${share} of the puts`);
+    // Without the drain, the share is a third at any speed. With it, the share falls as the rate of puts rises.
+    let share = NaN;
+    const hasExpectedShare = async (): Promise<boolean> => {
+      const [servedBefore, sentBefore] = [await servedPuts(), load.sent];
+      await progress();
+      share = ((await servedPuts()) - servedBefore) / (load.sent - sentBefore);
+      return members.length === 1 ? share > 0.5 : share < 0.1;
+    };
+    await assertEventually(hasExpectedShare, () => `the drained member served ${share} of the puts`);
     load.isRunning = false;
     await Promise.all(workers);
     assert.equal(client.acknowledgedWrites, load.sent);
