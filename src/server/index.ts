@@ -22,7 +22,7 @@ export { DataDirError } from "./disk/data-access.js";
 export { convertInPlace, convertInto, type Conversion } from "./offline/conversion.js";
 export type { Converted } from "./offline/converted.js";
 export { pairIdBytes } from "./disk/data-dir.js";
-export { checkDataDirComplete, checkNotUnfinished } from "./disk/directory-contents.js";
+export { checkDataDirComplete, checkNotUnfinished } from "./disk/directory-checks.js";
 export { checkLegacyNotOverwritten } from "./disk/legacy-layout.js";
 export { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "./disk/member-paths.js";
 export { RestoreError } from "./disk/new-data-dir.js";

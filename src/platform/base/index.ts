@@ -74,6 +74,7 @@ export { silentLogger, type LogFields, type Logger } from "./logger.js";
 export { SeededPrng, splitMix32, Xoshiro128, type Prng } from "./prng.js";
 export { ascending, sortInSlices } from "./sort-in-slices.js";
 export { copyPrivately, keepOwner, linkOrCopy, syncDirectory, syncPath } from "./files.js";
+export { readWritten, removeDurably, writeDurably } from "./marker-files.js";
 export { openErrorText, systemErrorText, systemReason, withGoSystemErrors } from "./system-reason.js";
 export { isTypoOf, suggestionText } from "./typo.js";
 export { lineTable, sourceLocation, sourceStack, type SourceLocation } from "./source-lines.js";

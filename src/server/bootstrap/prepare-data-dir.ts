@@ -4,7 +4,7 @@ import type { Logger } from "../../platform/base/index.js";
 import { adoptDataDir, type AdoptionConfig } from "../offline/adoption.js";
 import { checkAccess, holdDataDir, needsBootstrap, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
 import { DataDirError } from "../disk/data-access.js";
-import { checkNotMemberDir, checkNotUnfinished } from "../disk/directory-contents.js";
+import { checkNotMemberDir, checkNotUnfinished } from "../disk/directory-checks.js";
 import { memberPaths, type DataDirs } from "../disk/member-paths.js";
 
 type PrepareConfig = DataDirs & AdoptionConfig & { readonly forceNewClusterKeepWal?: boolean };

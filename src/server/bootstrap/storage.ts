@@ -12,6 +12,7 @@ import { confChangesIn, memberIdText, type Member } from "../../state/membership
 import { beginCheck, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
+import { classifyDataDir } from "../disk/directory-state.js";
 import { ApplyClient, type ApplyEvent, type ApplyReady } from "../requests/apply-client.js";
 import {
   decodeLogMetadata,
@@ -100,10 +101,10 @@ export async function openStorage(dependencies: Dependencies, hooks: StorageHook
     dataDir?.release();
     const isRemoved = error instanceof MemberRemovedError;
     const isLoss = isRemoved || error instanceof LogLossError || error instanceof WalCorruptError;
-    const isQuarantined = existsSync(memberPaths(config.dataDir, config.walDir).quarantineMark);
     // With --force-new-cluster, this member's data is the only copy.
     const mayRejoin = config.rejoinAfterLoss && !config.forceNewCluster && configuredPeers(config).length > 0;
-    if (!isLoss || isQuarantined || !mayRejoin) throw withAdvice(error);
+    if (!isLoss || !mayRejoin || classifyDataDir(memberPaths(config.dataDir, config.walDir)).isQuarantined)
+      throw withAdvice(error);
     if (isRemoved)
       logger.warn("this member was removed; it will join as a new member, and move its data to member.lost");
     else
@@ -143,7 +144,7 @@ function withAdvice(error: unknown): unknown {
  * exists.
  */
 async function create(dependencies: Dependencies, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
-  const isRejoining = existsSync(dataDir.paths.rejoinMark);
+  const { isRejoining } = classifyDataDir(dataDir.paths);
   const { founders, joined, memberId, clusterId } =
     dependencies.rejoined ?? (await planMember({ ...dependencies, isRejoining }));
   const identity = { memberId, clusterId };
@@ -192,6 +193,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
   const { logger, config } = dependencies;
   logger.info("restarting local member from its data; --initial-cluster is ignored", { "data-dir": config.dataDir });
   checkNotMarkedLost(dataDir.paths);
+  const { isQuarantined, isRemoved } = classifyDataDir(dataDir.paths);
   dependencies.dataDirHeld();
   // Check the database file in the background. The apply thread collects the result once the WAL has been read.
   if (existsSync(dataDir.paths.dbPath)) beginCheck(dataDir.paths.dbPath);
@@ -229,7 +231,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     if (!(error instanceof StoreCorruptError) || config.forceNewCluster || configuredPeers(config).length === 0)
       throw error;
     // The data of a quarantined member may exist nowhere else.
-    if (existsSync(dataDir.paths.quarantineMark)) throw error;
+    if (isQuarantined) throw error;
     const history = config.divergenceCheck ? historyUpTo(log.hardState?.commit ?? 0) : undefined;
     logger.error("database is corrupt; repairing from a peer's snapshot", { error: error.message });
     const peerSnapshot = await restoreFromPeer(
@@ -246,7 +248,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     if (config.checkMembership) {
       const history = historyUpTo(ready.consistentIndex);
       await checkMembership(config, dependencies.network, { identity, log, ready, history });
-      if (hasExpectedHistory(config, history) && existsSync(dataDir.paths.removedMark) && !config.forceNewCluster)
+      if (hasExpectedHistory(config, history) && isRemoved && !config.forceNewCluster)
         throw new MemberRemovedError("this member has been removed from its cluster");
     }
   } catch (error) {

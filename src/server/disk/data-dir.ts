@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { syncPath, type Logger } from "../../platform/base/index.js";
+import { readWritten, removeDurably, syncPath, writeDurably, type Logger } from "../../platform/base/index.js";
 import { DirLock } from "../../platform/native/index.js";
 import {
   emptyEnvironment,
@@ -16,13 +16,13 @@ import {
 import { Wal } from "../../storage/wal/index.js";
 import { DataDirError, filesIn, LogLossError, checkPathsUsable, type PathsToCheck } from "./data-access.js";
 import {
-  contentsOf,
   hasUnusedEtcdDatabase,
   checkDataDirComplete,
   checkWalNotMisplaced,
   checkNotUnfinished,
-} from "./directory-contents.js";
-import { inheritOwner, makeDirDurably, readWritten, writeDurably } from "./durable-files.js";
+} from "./directory-checks.js";
+import { inheritOwner, makeDirDurably } from "./directories.js";
+import { classifyDataDir } from "./directory-state.js";
 import { finishSwitch } from "./file-switch.js";
 import { migrateLegacyLayout } from "./legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
@@ -106,9 +106,8 @@ export function recoverDataDir({ paths }: HeldDataDir, logger: Logger): void {
  * bootstrap. Throws DataDirError for anything else.
  */
 export function needsBootstrap(paths: MemberPaths): boolean {
-  const { database, hasOwnWal, hasEtcdWal } = contentsOf(paths);
-  const isOurs = !hasEtcdWal && database !== "bbolt";
-  if (isOurs && existsSync(paths.bootstrapMark)) {
+  const { kind } = classifyDataDir(paths);
+  if (kind === "bootstrapping") {
     checkBootstrapWalDir(paths);
     rmSync(paths.dbPath, { force: true });
     removeWal(paths);
@@ -116,17 +115,12 @@ export function needsBootstrap(paths: MemberPaths): boolean {
     if (existsSync(paths.walDir)) syncPath(paths.walDir);
     return true;
   }
-  if (isOurs && database === null) {
-    // Earlier builds deleted a corrupt database before they repaired it.
-    if (hasOwnWal && existsSync(paths.repairMark)) return false;
-    if (hasOwnWal && isSetAside(paths)) removeWal(paths);
-    if (!Wal.exists(paths.walDir)) {
-      checkWalNotMisplaced(paths);
-      removeWal(paths);
-      return true;
-    }
+  if (kind === "empty") {
+    checkWalNotMisplaced(paths);
+    removeWal(paths);
+    return true;
   }
-  checkDataDirComplete(paths);
+  if (kind !== "repairing") checkDataDirComplete(paths);
   return false;
 }
 
@@ -173,7 +167,7 @@ export function guardWal({ walGuard }: MemberPaths): void {
 
 /** Records where the WAL is, if that has changed. */
 export function noteWalDir({ walDir, walDirNote, isWalExternal }: MemberPaths): void {
-  if (!isWalExternal) return rmSync(walDirNote, { force: true });
+  if (!isWalExternal) return removeDurably(walDirNote);
   if (readWritten(walDirNote) === resolve(walDir)) return;
   writeDurably(walDirNote, resolve(walDir));
   inheritOwner(walDirNote);
@@ -191,9 +185,8 @@ export function endBootstrap(paths: MemberPaths): void {
   syncPath(paths.memberDir);
   // Clear the WAL's path first, or a crash would let the next start delete the new WAL as the previous member's.
   if (existsSync(paths.rejoinMark)) writeDurably(paths.rejoinMark, "");
-  rmSync(paths.bootstrapMark);
-  syncPath(paths.memberDir);
-  rmSync(paths.rejoinMark, { force: true });
+  removeDurably(paths.bootstrapMark);
+  removeDurably(paths.rejoinMark);
 }
 
 /** Records permanently that the WAL has lost entries. */
@@ -203,7 +196,7 @@ export function markLost(paths: MemberPaths): void {
 
 /** Throws LogLossError if `markLost` was ever called. */
 export function checkNotMarkedLost(paths: MemberPaths): void {
-  if (!existsSync(paths.lostMark)) return;
+  if (!classifyDataDir(paths).isLost) return;
   throw new LogLossError(
     `the WAL in ${paths.walDir} has lost entries that this member had acknowledged, so it must not vote again. ` +
       "Replace this member (docs/operation.md), or start it with --rejoin-after-loss. Nothing was changed.",
@@ -239,19 +232,13 @@ export function beginRepair(paths: MemberPaths, id: Uint8Array): void {
 export function endRepair(paths: MemberPaths, id: Uint8Array): void {
   if (!existsSync(paths.repairMark)) return;
   writePairId(paths, id);
-  rmSync(paths.repairMark);
-  syncPath(paths.memberDir);
+  removeDurably(paths.repairMark);
 }
 
 /** Removes etcd-ts's WAL segments, including preallocated ones, and the guard file. */
 export function removeWal({ walDir, walGuard }: MemberPaths): void {
   Wal.removeAll(walDir);
   rmSync(walGuard, { force: true });
-}
-
-/** Returns whether the WAL belongs to a member whose other data `setAside` has moved away. */
-function isSetAside({ rejoinMark, asideDir, walDir }: MemberPaths): boolean {
-  return existsSync(asideDir) && readWritten(rejoinMark) === resolve(walDir);
 }
 
 function lock(path: string, dir: string): DirLock {

@@ -17,10 +17,10 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { assert, keepOwner, linkOrCopy, syncPath } from "../../platform/base/index.js";
+import { assert, keepOwner, linkOrCopy, removeDurably, syncPath, writeDurably } from "../../platform/base/index.js";
 import { environmentLockPath } from "../../storage/backend/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
-import { makeSubdirectory, writeDurably } from "./durable-files.js";
+import { makeSubdirectory } from "./directories.js";
 import { memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
 
 const dirKeys = ["snapDir", "walDir"] as const;
@@ -85,8 +85,7 @@ export function finishSwitch(paths: MemberPaths): void {
     const plan = readPlan(paths);
     if (existsSync(stagedPaths(paths, plan.staging).dbPath)) rollBack(paths, plan);
     else complete(paths, plan);
-    rmSync(paths.switchMark);
-    syncPath(paths.memberDir);
+    removeDurably(paths.switchMark);
   }
   for (const dirKey of dirKeys)
     for (const path of filesIn(paths[dirKey], /^\.staging-[0-9a-f]{8}$/)) rmSync(path, { recursive: true });

@@ -5,7 +5,7 @@
 import { existsSync, lstatSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
 import { linkOrCopy, syncPath, type Logger } from "../../platform/base/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
-import { makeSubdirectory } from "./durable-files.js";
+import { makeSubdirectory } from "./directories.js";
 import { locateDatabase, type MemberPaths } from "./member-paths.js";
 
 /**

@@ -3,7 +3,8 @@
  * space returns. It lets the next run clear the alarm too, because a member with a full disk may exit. Writing it is
  * best effort: without the file, the alarm stays until an operator disarms it.
  */
-import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync } from "node:fs";
+import { removeDurably, writeDurably } from "../../platform/base/index.js";
 
 export class LowDiskMark {
   readonly #path: string;
@@ -22,8 +23,8 @@ export class LowDiskMark {
     if (isSet === this.#isSet) return;
     this.#isSet = isSet;
     try {
-      if (isSet) writeFileSync(this.#path, "");
-      else rmSync(this.#path, { force: true });
+      if (isSet) writeDurably(this.#path, "");
+      else removeDurably(this.#path);
     } catch {
       // The disk is full or failing. The code that writes the member's data will report that.
     }

@@ -7,7 +7,7 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
 import { basename, join } from "node:path";
-import { silentLogger, syncPath } from "../../platform/base/index.js";
+import { silentLogger, syncPath, writeDurably } from "../../platform/base/index.js";
 import { placeholderContent } from "../../storage/snap/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { encodeLogMetadata, type MemberIdentity } from "../bootstrap/bootstrap.js";
@@ -20,8 +20,8 @@ import {
   writePairId,
   type HeldDataDir,
 } from "./data-dir.js";
-import { contentsOf, isUnfinished } from "./directory-contents.js";
-import { makeDirDurably, writeDurably } from "./durable-files.js";
+import { makeDirDurably } from "./directories.js";
+import { classifyDataDir, isUnfinished } from "./directory-state.js";
 import { finishSwitch, switchFiles } from "./file-switch.js";
 import { memberPaths, type DataDirs, type MemberPaths } from "./member-paths.js";
 
@@ -81,12 +81,13 @@ function checkUnused(paths: MemberPaths): void {
 function isVacant(paths: MemberPaths): boolean {
   const harmless = ["lost+found", basename(paths.makingDir)];
   return (
-    contentsOf(paths).database === "placeholder" || readdirSync(paths.dataDir).every((name) => harmless.includes(name))
+    classifyDataDir(paths).database === "placeholder" ||
+    readdirSync(paths.dataDir).every((name) => harmless.includes(name))
   );
 }
 
 function checkWalDirUnused(paths: MemberPaths): void {
-  const { hasOwnWal, hasEtcdWal } = contentsOf(paths);
+  const { hasOwnWal, hasEtcdWal } = classifyDataDir(paths);
   if (hasOwnWal || hasEtcdWal)
     throw new RestoreError(`wal-dir "${paths.walDir}" exists and holds a WAL: move its files away first`);
 }

@@ -1,6 +1,6 @@
 /** The file that records a member's last --quota-backend-bytes, so that a conversion to etcd can check it. */
-import type { Logger } from "../../platform/base/index.js";
-import { inheritOwner, readWritten, writeDurably } from "./durable-files.js";
+import { readWritten, writeDurably, type Logger } from "../../platform/base/index.js";
+import { inheritOwner } from "./directories.js";
 import type { MemberPaths } from "./member-paths.js";
 
 /** Returns the recorded value of the flag, or undefined if there is none. */

@@ -1,8 +1,6 @@
 /** The file that keeps a diverged member quarantined across restarts. It holds the reason. */
-import { existsSync, readFileSync, rmSync } from "node:fs";
-import { dirname } from "node:path";
-import { syncPath, type Logger } from "../../platform/base/index.js";
-import { writeDurably } from "../disk/durable-files.js";
+import { existsSync } from "node:fs";
+import { readWritten, removeDurably, writeDurably, type Logger } from "../../platform/base/index.js";
 
 export class QuarantineMark {
   readonly path: string;
@@ -15,7 +13,7 @@ export class QuarantineMark {
 
   /** Returns the reason, or null if the member is not quarantined. */
   read(): string | null {
-    return existsSync(this.path) ? readFileSync(this.path, "utf8").trim() || "the reason was not recorded" : null;
+    return existsSync(this.path) ? readWritten(this.path).trim() || "the reason was not recorded" : null;
   }
 
   /** A failure is only logged, because the member stays quarantined for as long as it runs. */
@@ -28,8 +26,6 @@ export class QuarantineMark {
   }
 
   clear(): void {
-    if (!existsSync(this.path)) return;
-    rmSync(this.path);
-    syncPath(dirname(this.path));
+    removeDurably(this.path);
   }
 }

@@ -3,10 +3,9 @@
  *
  * Thread: main.
  */
-import { rmSync } from "node:fs";
 import { quotaBytesOf } from "../../apply/index.js";
 import { JobPool, SnapshotClient } from "../../jobs/index.js";
-import { SeededPrng } from "../../platform/base/index.js";
+import { removeDurably, SeededPrng, writeDurably } from "../../platform/base/index.js";
 import { registry } from "../../platform/metrics/index.js";
 import { collectGarbage, releaseMemory, replyBatch } from "../../platform/native/index.js";
 import { openTokens } from "../../state/auth/index.js";
@@ -18,7 +17,6 @@ import { SnapshotFiles } from "../cluster/snapshot-files.js";
 import { markLost } from "../disk/data-dir.js";
 import { DataVolumes } from "../disk/data-volumes.js";
 import { DatabaseLock } from "../disk/database-lock.js";
-import { writeDurably } from "../disk/durable-files.js";
 import { LowDiskMark } from "../disk/low-disk-mark.js";
 import { noteQuota } from "../disk/quota-note.js";
 import { systemFiles } from "../disk/state-files.js";
@@ -76,8 +74,7 @@ async function openDataDir(
     marks: {
       lowDisk: new LowDiskMark(paths.lowDiskMark),
       quarantine: new QuarantineMark(paths.quarantineMark, logger),
-      setRemoved: (isRemoved) =>
-        isRemoved ? writeDurably(paths.removedMark, "") : rmSync(paths.removedMark, { force: true }),
+      setRemoved: (isRemoved) => (isRemoved ? writeDurably(paths.removedMark, "") : removeDurably(paths.removedMark)),
       setLost: () => markLost(paths),
     },
     peerSnapshots: new SnapshotFiles({ ...common, directory: paths.snapDir, client: snapshots, network }),

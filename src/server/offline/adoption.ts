@@ -4,7 +4,6 @@
  *
  * Thread: main, before the member runs.
  */
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { bytesText, type Logger } from "../../platform/base/index.js";
@@ -15,11 +14,12 @@ import { ProtoError } from "../../proto/index.js";
 import { EtcdLogError } from "../../storage/etcd-log/index.js";
 import { checkDigest, databaseBytes, hasDigest, SnapshotFileError } from "../../storage/snap/index.js";
 import { planFoundingMember, initialMembers } from "../bootstrap/bootstrap.js";
-import { isEtcdMember, removeOwnMarkers, switchFromEtcd } from "./conversion.js";
+import { classifyDataDir, hasOnlyDatabase } from "../disk/directory-state.js";
+import { removeOwnMarkers, switchFromEtcd } from "./conversion.js";
 import type { CopyProgress } from "./converted.js";
 import { DataDirError } from "../disk/data-access.js";
 import { lockEtcdDatabase, noteWalDir, type HeldDataDir } from "../disk/data-dir.js";
-import { contentsOf, checkWalNotMisplaced } from "../disk/directory-contents.js";
+import { checkWalNotMisplaced } from "../disk/directory-checks.js";
 import { keepName, retireFiles, switchFiles } from "../disk/file-switch.js";
 import { directoryFlags, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
 import { makeMember, RestoreError } from "../disk/new-data-dir.js";
@@ -46,10 +46,12 @@ const inputErrors = [RestoreError, EtcdLogError, SnapshotFileError, BoltError, P
  */
 export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, logger: Logger): Promise<void> {
   const { paths } = held;
-  const isMember = isEtcdMember(paths);
+  const state = classifyDataDir(paths);
+  const isMember = state.kind === "etcd-member";
   const unusableWal = config.forceNewCluster ? await findUnusableWal(held, logger) : null;
-  if (!isMember && unusableWal === null && !(config.forceNewCluster && hasOnlyDatabase(paths))) return;
-  if (!config.adoptEtcdDataDir && contentsOf(paths).database === "bbolt") throw adoptionDisabled(paths, isMember);
+  if (!isMember && unusableWal === null && !(config.forceNewCluster && hasOnlyDatabase(state))) return;
+  if (!isMember && !state.hasOwnWal) checkWalNotMisplaced(paths);
+  if (!config.adoptEtcdDataDir && state.database === "bbolt") throw adoptionDisabled(paths, isMember);
   try {
     if (!isMember) return await adoptDatabase(paths, config, logger, unusableWal);
     await adoptMember(held, config, logger).catch((error: unknown) => {
@@ -62,14 +64,6 @@ export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, lo
       cause: error,
     });
   }
-}
-
-/** Returns whether the directory has a database file without a WAL of the same format. */
-function hasOnlyDatabase(paths: MemberPaths): boolean {
-  const { database, hasOwnWal, hasEtcdWal } = contentsOf(paths);
-  if (hasEtcdWal) return false;
-  if (!hasOwnWal) checkWalNotMisplaced(paths);
-  return database === "bbolt" || (database === "lmdb" && !hasOwnWal && !existsSync(paths.bootstrapMark));
 }
 
 function adoptionDisabled(paths: MemberPaths, isMember: boolean): DataDirError {
@@ -166,7 +160,7 @@ async function adoptDatabase(
 
 /** Returns the path of a verified bbolt file with the database's content. */
 async function boltFileOf(paths: MemberPaths, staging: DataDirs, progress: CopyProgress): Promise<string> {
-  if (contentsOf(paths).database !== "bbolt") {
+  if (classifyDataDir(paths).database !== "bbolt") {
     requireSpace(staging, databaseBytes(paths.dbPath));
     return boltCopyOf(paths.dbPath, staging.dataDir, progress.onProgress);
   }

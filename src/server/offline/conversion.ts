@@ -1,20 +1,16 @@
 /** Converts a stopped member's data between the formats of etcd and etcd-ts, in place or into a new directory. */
 import { existsSync, rmSync } from "node:fs";
-import { copyPrivately, silentLogger } from "../../platform/base/index.js";
+import { copyPrivately, removeDurably, silentLogger } from "../../platform/base/index.js";
+import { classifyDataDir } from "../disk/directory-state.js";
 import type { Converted, CopyProgress, ProgressListener } from "./converted.js";
 import { holdDataDir, lockEtcdDatabase, noteWalDir, recoverDataDir, type HeldDataDir } from "../disk/data-dir.js";
-import {
-  contentsOf,
-  checkDataDirComplete,
-  checkWalNotMisplaced,
-  checkNotUnfinished,
-} from "../disk/directory-contents.js";
+import { checkDataDirComplete, checkWalNotMisplaced, checkNotUnfinished } from "../disk/directory-checks.js";
 import { keepName, switchFiles } from "../disk/file-switch.js";
 import { stageFromEtcd } from "./from-etcd.js";
 import { checkLegacyNotOverwritten } from "../disk/legacy-layout.js";
 import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
 import { createDataDir, RestoreError } from "../disk/new-data-dir.js";
-import { lockStoppedMember, checkNoBootstrapOrRepair } from "./stopped-member.js";
+import { lockStoppedMember } from "./stopped-member.js";
 import { stageForEtcd, type QuotaPolicy } from "./to-etcd.js";
 import type { V2DataPolicy } from "./v2-data.js";
 
@@ -79,18 +75,13 @@ export async function convertInPlace({
   const held = holdDataDir(from, silentLogger);
   try {
     recoverDataDir(held, silentLogger);
-    if (isEtcdMember(paths)) return format === "etcd" ? null : await switchFromEtcd(held, { onProgress }, policy);
+    if (classifyDataDir(paths).kind === "etcd-member")
+      return format === "etcd" ? null : await switchFromEtcd(held, { onProgress }, policy);
     checkDataDirComplete(paths);
     return format === "etcd-ts" ? null : await switchToEtcd(held, onProgress, policy);
   } finally {
     held.release();
   }
-}
-
-/** Returns whether the directory holds both the database and the WAL of an etcd member. */
-export function isEtcdMember(paths: MemberPaths): boolean {
-  const { database, hasEtcdWal, hasOwnWal } = contentsOf(paths);
-  return database === "bbolt" && hasEtcdWal && !hasOwnWal;
 }
 
 /** Converts the etcd member in a locked directory. Throws DataDirError if etcd is still running. */
@@ -118,7 +109,7 @@ export async function switchFromEtcd(
  * new ones.
  */
 export function removeOwnMarkers({ bootstrapMark, repairMark, lostMark, rejoinMark }: MemberPaths): void {
-  for (const path of [bootstrapMark, repairMark, lostMark, rejoinMark]) rmSync(path, { force: true });
+  for (const path of [bootstrapMark, repairMark, lostMark, rejoinMark]) removeDurably(path);
 }
 
 async function switchToEtcd(
@@ -126,7 +117,6 @@ async function switchToEtcd(
   onProgress: ProgressListener,
   policy: QuotaPolicy,
 ): Promise<ConvertedInPlace> {
-  checkNoBootstrapOrRepair(held.paths);
   const keptAs = keepName("etcd-ts");
   const converted = await switchFiles(held.paths, keptAs, (staging) => stageForEtcd(held, staging, onProgress, policy));
   return { ...converted, keptAs };
@@ -135,7 +125,7 @@ async function switchToEtcd(
 function requireEtcdDataDir(paths: MemberPaths): void {
   checkNotUnfinished(paths);
   checkLegacyNotOverwritten(paths);
-  const { database, hasEtcdWal } = contentsOf(locateDatabase(paths));
+  const { database, hasEtcdWal } = classifyDataDir(locateDatabase(paths));
   const notEtcd = (reason: string): RestoreError =>
     new RestoreError(`${paths.dataDir} is not a data directory of etcd: ${reason}`);
   if (database === null) throw notEtcd(`it has no ${paths.dbPath}`);

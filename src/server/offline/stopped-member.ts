@@ -2,15 +2,15 @@
  * Opens the data of a stopped etcd-ts member for offline tools. Does not migrate a directory in the legacy layout.
  * Thread: main.
  */
-import { existsSync } from "node:fs";
 import { silentLogger } from "../../platform/base/index.js";
 import { Wal, type WalTruncation } from "../../storage/wal/index.js";
 import { decodeLogMetadata, ReplayedLog, type MemberIdentity } from "../bootstrap/bootstrap.js";
 import { checkPairId, holdDataDir, type HeldDataDir } from "../disk/data-dir.js";
-import { contentsOf, checkDataDirComplete, checkNotUnfinished } from "../disk/directory-contents.js";
+import { checkDataDirComplete, checkNotUnfinished } from "../disk/directory-checks.js";
+import { classifyDataDir } from "../disk/directory-state.js";
 import { finishSwitch } from "../disk/file-switch.js";
 import { checkLegacyNotOverwritten } from "../disk/legacy-layout.js";
-import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
+import { locateDatabase, memberPaths, type DataDirs } from "../disk/member-paths.js";
 import { RestoreError } from "../disk/new-data-dir.js";
 
 /** Locks the member's directories. Throws RestoreError or DataDirError unless they hold a complete member. */
@@ -19,11 +19,10 @@ export function lockStoppedMember(dirs: DataDirs): HeldDataDir {
   checkNotUnfinished(defaultPaths);
   checkLegacyNotOverwritten(defaultPaths);
   const paths = locateDatabase(defaultPaths);
-  const { database, hasOwnWal } = contentsOf(paths);
+  const { database, hasOwnWal } = classifyDataDir(paths);
   if (database === null || database === "bbolt")
     throw new RestoreError(`${paths.dataDir} is not a data directory of etcd-ts: it has no LMDB file ${paths.dbPath}`);
   if (!hasOwnWal) checkDataDirComplete(paths);
-  checkNoBootstrapOrRepair(paths);
   const held = holdDataDir(dirs, silentLogger);
   try {
     finishSwitch(defaultPaths);
@@ -33,16 +32,6 @@ export function lockStoppedMember(dirs: DataDirs): HeldDataDir {
     held.release();
     throw error;
   }
-}
-
-/** Throws RestoreError if the member was stopped during its bootstrap or during a repair. */
-export function checkNoBootstrapOrRepair({ dataDir, bootstrapMark, repairMark }: MemberPaths): void {
-  if (existsSync(bootstrapMark))
-    throw new RestoreError(`the first start of the member in ${dataDir} was interrupted: it holds no data yet`);
-  if (existsSync(repairMark))
-    throw new RestoreError(
-      `the member in ${dataDir} is being repaired from a peer: start it, and stop it once it serves`,
-    );
 }
 
 interface MemberLog {

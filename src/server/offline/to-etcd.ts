@@ -2,7 +2,7 @@
  * Builds etcd's files from those of a stopped etcd-ts member, which are only read. The member keeps its identity, as in
  * from-etcd.ts; entries that the database lacks are in the new WAL.
  */
-import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { quotaBytesOf } from "../../apply/index.js";
@@ -16,6 +16,7 @@ import { writeEtcdLog } from "../../storage/etcd-log/index.js";
 import { etcdQuotaFor, SnapshotFileWriter, type SnapshotState } from "../../storage/snap/index.js";
 import { v2StoreOf } from "../cluster/snapshot-files.js";
 import type { ReplayedLog } from "../bootstrap/bootstrap.js";
+import { classifyDataDir } from "../disk/directory-state.js";
 import type { Converted, ProgressListener } from "./converted.js";
 import { checkNotMarkedLost, type HeldDataDir } from "../disk/data-dir.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
@@ -43,7 +44,7 @@ export async function stageForEtcd(
   { quotaBackendBytes = notedQuota(from.paths), onUnknownQuota }: QuotaPolicy,
 ): Promise<Converted> {
   checkNotMarkedLost(from.paths);
-  if (existsSync(from.paths.quarantineMark)) throw new RestoreError(quarantined);
+  if (classifyDataDir(from.paths).isQuarantined) throw new RestoreError(quarantined);
   const { identity, log } = await readMemberLog(from);
   checkEnvironment(from.paths.dbPath);
   const { snapDir, walDir, dbPath } = memberPaths(staging.dataDir, staging.walDir);

@@ -10,7 +10,7 @@ import { snapshotPath } from "../../storage/snap/index.js";
 import { WalCorruptError } from "../../storage/wal/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
-import { contentsOf } from "../disk/directory-contents.js";
+import { classifyDataDir } from "../disk/directory-state.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { WalGapError } from "./from-etcd.js";
 import { readMemberLog } from "./stopped-member.js";
@@ -35,9 +35,8 @@ export function unusableWalOf(error: unknown): UnusableWal {
  */
 export async function findUnusableWal(held: HeldDataDir, logger: Logger): Promise<UnusableWal | null> {
   const { paths } = held;
-  const { database, hasOwnWal, hasEtcdWal } = contentsOf(paths);
-  if (database !== "lmdb" || !hasOwnWal || hasEtcdWal) return null;
-  if (existsSync(paths.bootstrapMark) || existsSync(paths.repairMark)) return null;
+  const { kind, database } = classifyDataDir(paths);
+  if (kind !== "member" || database !== "lmdb") return null;
   const position = positionOf(paths.dbPath);
   if (position === null) return null;
   const read = await readMemberLog(held).catch(unusableWalOf);

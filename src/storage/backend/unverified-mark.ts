@@ -5,7 +5,8 @@
  * `db.unverified` exists until that has finished or the member has shut down, and after a failure. A start that finds
  * it verifies everything first. Whatever way corruption stops a member, a later start thus detects it, and can repair it.
  */
-import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, rmSync, statSync } from "node:fs";
+import { writeDurably } from "../../platform/base/index.js";
 
 /** Size from which reading the whole database noticeably delays a start. */
 export const largeDatabaseBytes = 256 << 20;
@@ -25,7 +26,7 @@ export function isMarkedUnverified(dbPath: string): boolean {
 /** Makes the next start verify all records. Returns false if the mark cannot be created, as on a full disk. */
 export function markUnverified(dbPath: string): boolean {
   try {
-    writeFileSync(markPath(dbPath), "", { mode: 0o600 });
+    writeDurably(markPath(dbPath), "");
     return true;
   } catch {
     return false;
@@ -37,6 +38,7 @@ export function distrustDatabase(dbPath: string): void {
   if (canDeferVerification(dbPath)) markUnverified(dbPath);
 }
 
+/** Does not wait for the disk, because the member is serving. If the mark returns, one start takes longer. */
 export function clearUnverifiedMark(dbPath: string): void {
   rmSync(markPath(dbPath), { force: true });
 }

@@ -1,34 +1,28 @@
-/** Classifies what a data directory holds, and explains the combinations that no member can start from. Changes nothing. */
+/** Rejects the data directories that no member can start from, and explains why. Changes nothing. */
 import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { readWritten } from "../../platform/base/index.js";
 import { BoltError, BoltFile } from "../../storage/bolt/index.js";
 import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
 import { etcdSegments } from "../../storage/etcd-log/index.js";
-import { entriesOf, fileFormatOf, valueOf, type FileFormat } from "../../storage/snap/index.js";
+import { entriesOf, valueOf } from "../../storage/snap/index.js";
 import { Wal } from "../../storage/wal/index.js";
 import { DataDirError, LogLossError } from "./data-access.js";
-import { readWritten } from "./durable-files.js";
+import {
+  classifyDataDir,
+  hasOnlyDatabase,
+  isUnfinished,
+  type DirectoryKind,
+  type DirectoryState,
+} from "./directory-state.js";
 import type { MemberPaths } from "./member-paths.js";
-
-interface DirectoryContents {
-  /** Format of the database file; null if there is none. */
-  readonly database: FileFormat | null;
-  /** Whether the WAL directory has etcd-ts segments. */
-  readonly hasOwnWal: boolean;
-  /** Whether the WAL directory has etcd segments. */
-  readonly hasEtcdWal: boolean;
-}
-
-export function contentsOf({ dbPath, walDir }: MemberPaths): DirectoryContents {
-  return { database: fileFormatOf(dbPath), hasOwnWal: Wal.exists(walDir), hasEtcdWal: etcdSegments(walDir).length > 0 };
-}
 
 /**
  * Returns whether the database is the empty bbolt file that etcd creates before it looks at the WAL or contacts its
  * peers. A start of etcd that failed leaves one behind.
  */
 export function hasUnusedEtcdDatabase(paths: MemberPaths): boolean {
-  const { database, hasEtcdWal } = contentsOf(paths);
+  const { database, hasEtcdWal } = classifyDataDir(paths);
   if (database !== "bbolt" || hasEtcdWal) return false;
   let file: BoltFile | undefined;
   try {
@@ -41,12 +35,6 @@ export function hasUnusedEtcdDatabase(paths: MemberPaths): boolean {
   } finally {
     file?.close();
   }
-}
-
-/** Returns whether etcdutl began to fill this data directory and did not finish. */
-export function isUnfinished(paths: MemberPaths): boolean {
-  const database = fileFormatOf(paths.dbPath);
-  return database === "placeholder" || (database === null && existsSync(paths.makingDir));
 }
 
 /** Throws `DataDirError` if a restore or conversion into this data directory is unfinished. */
@@ -94,47 +82,49 @@ function hasWal(directory: string): boolean {
  * LogLossError if the member has lost its WAL.
  */
 export function checkDataDirComplete(paths: MemberPaths): void {
-  const contents = contentsOf(paths);
-  if (!contents.hasOwnWal && !contents.hasEtcdWal) checkWalNotMisplaced(paths);
-  const problem = problemOf(paths, contents);
-  if (problem === null) return;
-  throw new (hasLostWal(paths, contents) ? LogLossError : DataDirError)(`${problem} Nothing was changed.`);
+  const state = classifyDataDir(paths);
+  if (!state.hasOwnWal && !state.hasEtcdWal) checkWalNotMisplaced(paths);
+  if (state.kind === "member") return;
+  const ErrorClass = state.kind === "lost-wal" ? LogLossError : DataDirError;
+  throw new ErrorClass(`${problemOf(paths, state.kind, state)} Nothing was changed.`);
 }
 
-/**
- * Returns whether a member's WAL is gone from its data directory. A missing external WAL does not count, because its
- * volume may only be unmounted. Neither does a database that was copied here without its pair file.
- */
-function hasLostWal(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: DirectoryContents): boolean {
-  const isExternal = paths.isWalExternal || existsSync(paths.walDirNote);
-  return database === "lmdb" && !hasOwnWal && !hasEtcdWal && !isExternal && existsSync(paths.pairFile);
-}
-
-function problemOf(paths: MemberPaths, { database, hasOwnWal, hasEtcdWal }: DirectoryContents): string | null {
-  const { dataDir, dbPath, walDir, walDirNote } = paths;
+function problemOf(paths: MemberPaths, kind: Exclude<DirectoryKind, "member">, state: DirectoryState): string {
+  const { dataDir, dbPath, walDir } = paths;
   const incomplete = (present: string, missing: string): string =>
     `the data directory ${dataDir} is incomplete: ${present} exists but ${missing} is missing. ` +
     "Check --data-dir and --wal-dir, and that their volumes are mounted. If the files are lost, replace this member";
-  if (database === null) return `${incomplete(walDir, dbPath)} or restore a snapshot (docs/recovery.md).`;
-  if (hasEtcdWal) {
-    const other = hasOwnWal ? "also has etcd-ts WAL segments" : `${dbPath} is not an etcd database`;
-    return `${walDir} holds a WAL of etcd, but ${other}: these files belong to different members, or are corrupt (docs/recovery.md).`;
+  switch (kind) {
+    case "empty":
+    case "etcd-member":
+    case "unfinished":
+      return `${dataDir} does not hold the data of an etcd-ts member.`;
+    case "bootstrapping":
+      return `the first start of the member in ${dataDir} was interrupted: it holds no data yet.`;
+    case "repairing":
+      return `the member in ${dataDir} is being repaired from a peer: start it, and stop it once it serves.`;
+    case "no-database":
+      return `${incomplete(walDir, dbPath)} or restore a snapshot (docs/recovery.md).`;
+    case "foreign-wal": {
+      const other = state.hasOwnWal ? "also has etcd-ts WAL segments" : `${dbPath} is not an etcd database`;
+      return `${walDir} holds a WAL of etcd, but ${other}: these files belong to different members, or are corrupt (docs/recovery.md).`;
+    }
+    case "foreign-database":
+      return (
+        `${dbPath} is a snapshot or database in etcd's format, but ${walDir} holds a WAL of etcd-ts. To start a new ` +
+        "one-member cluster from that file, pass --force-new-cluster (docs/recovery.md)."
+      );
+    case "lost-wal":
+    case "no-wal": {
+      const noted = readWritten(paths.walDirNote);
+      const lastWalDir = noted === "" ? "" : ` (it was last in ${noted})`;
+      const fromDatabase = hasOnlyDatabase(state)
+        ? "start a new one-member cluster from the database with --force-new-cluster"
+        : "restore a snapshot with etcdutl snapshot restore";
+      return (
+        `${incomplete(dbPath, `the WAL in ${walDir}${lastWalDir}`)} (docs/operation.md). ` +
+        `Only if the cluster has no other members or cannot regain its quorum, ${fromDatabase} (docs/recovery.md).`
+      );
+    }
   }
-  if (database === "bbolt" && hasOwnWal) {
-    return (
-      `${dbPath} is a snapshot or database in etcd's format, but ${walDir} holds a WAL of etcd-ts. To start a new ` +
-      "one-member cluster from that file, pass --force-new-cluster (docs/recovery.md)."
-    );
-  }
-  if (hasOwnWal) return null;
-  const noted = readWritten(walDirNote);
-  const lastWalDir = noted === "" ? "" : ` (it was last in ${noted})`;
-  const fromDatabase =
-    database === "bbolt" || database === "lmdb"
-      ? "start a new one-member cluster from the database with --force-new-cluster"
-      : "restore a snapshot with etcdutl snapshot restore";
-  return (
-    `${incomplete(dbPath, `the WAL in ${walDir}${lastWalDir}`)} (docs/operation.md). ` +
-    `Only if the cluster has no other members or cannot regain its quorum, ${fromDatabase} (docs/recovery.md).`
-  );
 }

@@ -1,19 +1,7 @@
-/** File operations whose effects are durable when they return. */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+/** Creates directories durably, and gives new files the right owner. */
+import { existsSync, mkdirSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { keepOwner, syncPath } from "../../platform/base/index.js";
-
-/** Writes a small file. Not atomic: a crash can leave it empty, or filled with zeros. */
-export function writeDurably(path: string, text: string): void {
-  writeFileSync(path, text, { mode: 0o600, flush: true });
-  syncPath(dirname(path));
-}
-
-/** Returns the text of a file that `writeDurably` wrote, or "" if it is missing or a crash has lost its content. */
-export function readWritten(path: string): string {
-  const text = existsSync(path) ? readFileSync(path, "utf8") : "";
-  return text.includes("\0") ? "" : text;
-}
 
 /** Creates a directory and its missing parents with mode 0700. */
 export function makeDirDurably(path: string): void {
