@@ -457,8 +457,7 @@ node_flags='${nodeSettings("flag").join(" ")}'
 
 /** Returns shell code that applies the server's settings, and defines the variables that etcd.sh reads. */
 function serverSettings() {
-  const defaults = nodeSettings("server-default").map((pair) => pair.replace(/^(\w+)=(.*)$/, '$1="$${$1-$2}"'));
-  return `export ${[...defaults, ...nodeSettings("server-variable")].join(" ")}
+  return `export ${nodeSettings("server-variable").join(" ")}
 member_flags='${nodeSettings("member-flag").join(" ")}'
 address_space_kib=${nodeSettings("server-address-space-kib")[0]}
 `;

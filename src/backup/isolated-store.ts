@@ -36,7 +36,7 @@ class StoreProcess {
   constructor(location: string, options: StoreOptions) {
     const child = fork(threadFile("backup/store.worker.js"), [], {
       // Standard error is kept to explain a crash, which the SDK's notice would obscure.
-      env: { ...options.environment, AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: "true" },
+      env: { MALLOC_ARENA_MAX: "2", ...options.environment, AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: "true" },
       execArgv: [],
       serialization: "advanced",
       stdio: ["ignore", "ignore", "pipe", "ipc"],

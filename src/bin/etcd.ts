@@ -42,6 +42,7 @@ import {
   notifyServiceManager,
   scheduleWorkersAsBatch,
   sendDatagram,
+  usableCores,
   WalError,
   writeBounded,
 } from "../platform/native/index.js";
@@ -188,6 +189,7 @@ class Member {
       "go-version": `Node.js ${process.version}`,
       "go-os": platform(),
       "go-arch": goArch[arch()] ?? arch(),
+      "max-cpu-set": usableCores(),
       ...printConfig(config),
     });
     const { address: localAddress, lines } = memberAddress(config);

@@ -9,6 +9,7 @@
 import { closeSync, openSync, readFileSync, writeFile, writeFileSync, writeSync } from "node:fs";
 import { Writable } from "node:stream";
 import { cgroupMemoryLimit, prestartThread, setMemoryLimit } from "../platform/base/index.js";
+import { sizePools } from "../platform/native/index.js";
 
 /**
  * Signals that a Go program ignores by default, but on which Node would exit or open its debugger port. A member uses
@@ -87,8 +88,10 @@ try {
 } catch {
   // This is not Linux, or /proc is inaccessible. The process keeps Node's name.
 }
+const memoryLimitBytes = cgroupMemoryLimit();
+sizePools(memoryLimitBytes);
 if (!process.argv.slice(2).some((argument) => nonServerArgument.test(argument))) {
-  setMemoryLimit(cgroupMemoryLimit());
+  setMemoryLimit(memoryLimitBytes);
   // Start loading the apply thread now. It is the longest part of startup that can run concurrently with the rest.
   prestartThread("apply/apply.worker.js", "apply");
 }

@@ -4,6 +4,7 @@
 mod audit;
 mod bbolt;
 mod bounded_write;
+mod cores;
 mod crash_handler;
 mod datagram;
 mod dir_lock;

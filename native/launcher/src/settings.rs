@@ -44,11 +44,6 @@ impl Settings {
         host::check_address_space(minimum_kib.unwrap_or(0))?;
         host::check_executable_memory()?;
         host::warn_of_fatal_calls();
-        for (name, value) in variables("server-default") {
-            if !self.variables.iter().any(|(each, _)| each == name) {
-                self.set(name, Some(value));
-            }
-        }
         for (name, value) in variables("server-variable") {
             self.set(name, Some(value));
         }

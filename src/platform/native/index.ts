@@ -114,6 +114,8 @@ export {
   scheduleThisThreadAsBatch,
   scheduleWorkersAsBatch,
   sendDatagram,
+  sizePools,
+  usableCores,
   writeBounded,
 } from "./system.js";
 export { createLoopTimer, type LoopTimer } from "./timer.js";

@@ -17,6 +17,8 @@ const native = addon as {
   pinSocketToFd(path: string, descriptor: number): void;
   scheduleAsBatch(threadId: number): void;
   sendDatagram(socket: string, datagram: Uint8Array, waitMs: number): boolean;
+  sizePools(memoryLimitBytes: number): void;
+  usableCores(): number;
   writeBounded(file: number, bytes: Uint8Array, waitMs: number): number;
 };
 
@@ -76,6 +78,15 @@ export function scheduleWorkersAsBatch(): void {
 
 /** Lets the threads of the request pipeline preempt the calling one, which keeps its share of the CPU. */
 export const scheduleThisThreadAsBatch = (): void => native.scheduleAsBatch(0);
+
+/**
+ * Returns the number of cores for which to size a thread pool. It follows the CPU affinity, the control group's CPU
+ * quota and the memory limit, unless GOMAXPROCS overrides them. It is at least 1, and never changes.
+ */
+export const usableCores: () => number = native.usableCores;
+
+/** Applies the memory limit to `usableCores`, and limits malloc's arenas. Must be called before any thread is started. */
+export const sizePools: (memoryLimitBytes: number) => void = native.sizePools;
 
 /** Returns whether the host lets `count` more threads run at once. */
 export const allowsThreads: (count: number) => boolean = native.allowsThreads;

@@ -209,7 +209,7 @@ impl<'f> TreeWalker<'f> {
     pub fn digest(&mut self, name: &str, tree: &Tree, add: &Add) -> Result<Digest, LmdbError> {
         let threads = match tree.depth {
             0 | 1 => 1,
-            _ => thread::available_parallelism().map_or(1, usize::from),
+            _ => crate::sys::cores::usable(),
         };
         let mut digest = Digest::default();
         let root = tree.root.filter(|_| threads > 1);

@@ -1,6 +1,7 @@
 //! Helpers for the operating system and V8.
 //!
 //! * [`bounded_write`]: writes with a time limit, so that a stalled reader of log output cannot block the server.
+//! * [`cores`]: the number of cores for which thread pools are sized.
 //! * [`crash_handler`]: logs the cause of a fatal signal, such as a failed read of the memory-mapped database.
 //! * [`datagram`]: sends datagrams to local sockets, for systemd notifications and the journal.
 //! * [`dial`]: opens TCP connections to hosts with several addresses.
@@ -17,6 +18,7 @@
 
 pub mod bounded_write;
 mod call_filter;
+pub mod cores;
 pub mod crash_handler;
 pub mod datagram;
 pub mod dial;

@@ -11,6 +11,7 @@ use super::host_check::{self, HostCheck};
 use super::stream::{HandshakeProgress, TlsStream};
 use crate::edge::socket::Socket;
 use crate::sync::lock;
+use crate::sys::cores;
 use crate::tls::x509::Certificate;
 use mio::{Events, Poll, Token, Waker};
 use std::io;
@@ -108,9 +109,8 @@ impl HandshakePool {
             closing: AtomicBool::new(false),
             dns_lookups: AtomicUsize::new(0),
         });
-        let count = std::thread::available_parallelism().map_or(1, usize::from);
         let mut workers = Vec::new();
-        for _ in 0..count.min(threads_max) {
+        for _ in 0..cores::usable().min(threads_max) {
             let poll = Poll::new()?;
             let inbox = Arc::new(Inbox {
                 arrivals: Mutex::default(),

@@ -30,10 +30,11 @@ pub use verify::{Summaries, Verification};
 use crate::lmdb::Prefetch;
 use crate::queue::mailbox::Mailbox;
 use crate::sync::{lock, wait};
+use crate::sys::cores;
 use crate::sys::priority::{self, StarvationMeter};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, LazyLock, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -131,12 +132,7 @@ pub fn submit_prefetch(fetch: Prefetch, number: u32, completions: Arc<Mailbox>) 
 }
 
 fn thread_count() -> usize {
-    /// Cached, because querying the operating system takes longer than many reads do.
-    static COUNT: LazyLock<usize> = LazyLock::new(|| {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        cores.min(THREADS_MAX)
-    });
-    *COUNT
+    cores::usable().min(THREADS_MAX)
 }
 
 impl ThreadPool {
