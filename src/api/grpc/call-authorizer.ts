@@ -25,6 +25,9 @@ import type { CallContext } from "./call-context.js";
 import type { HeldCall, HeldCalls } from "./held-calls.js";
 import type { Identities } from "./identities.js";
 
+/** Number of steps that all long renewals together take per event loop iteration: about 0.5 ms of work. */
+const renewalStepsMax = 128;
+
 interface CallAuthorizerOptions {
   readonly core: MemberCore;
   readonly clock: MemberClock;
@@ -49,9 +52,8 @@ export class CallAuthorizer {
   readonly #identities: Identities;
   readonly #held: HeldCalls;
   readonly #resume: CallAuthorizerOptions["resume"];
-  /** They advance in rotation, by one step per event loop iteration in total. */
+  /** They advance in rotation. */
   readonly #longRenewals = new Fifo<LongRenewal>();
-  readonly #failCall = (error: EtcdError): void => this.#call.fail(error);
 
   constructor({ core, clock, call, identities, held, resume }: CallAuthorizerOptions) {
     this.#core = core;
@@ -105,15 +107,15 @@ export class CallAuthorizer {
   }
 
   /**
-   * Runs `run`, now or later, if the caller has the permission; otherwise runs `deny`. For a permission on a lease,
+   * Runs `run`, now or later, if the caller has the permission; otherwise fails the call. For a permission on a lease,
    * `low` and `high` are the halves of the lease ID.
    */
-  ifPermitted(permission: Permission, low: number, high: number, run: () => void, deny = this.#failCall): void {
+  ifPermitted(permission: Permission, low: number, high: number, run: () => void): void {
     if (!this.isEnabled) return run();
     const { record } = this.#call;
     const call = this.#held.hold(record);
     this.#core.requests.permissions.check(record.caller, permission, low, high, (error) =>
-      this.#resume(call, error === null ? run : () => deny(error)),
+      this.#resume(call, error === null ? run : () => this.#call.fail(error)),
     );
   }
 
@@ -122,24 +124,39 @@ export class CallAuthorizer {
     const { record } = this.#call;
     if (record.caller === invalidTokenCaller) return deny(new ErrInvalidAuthToken());
     const access = this.#core.leases.currentAccess();
-    if (access === null) return this.ifPermitted(Permission.RenewLease, low, high, run, deny);
+    if (access === null) return this.#checkRenewalOnApplyThread(low, high, run, deny);
     const caller = record.caller === anonymousCaller ? null : this.#core.requests.callers.identityOf(record.caller);
     const check = access.check(caller, low, high);
     const finish: LongRenewal["finish"] = (rejection) => (rejection === null ? run() : deny(new rejection()));
     const step = check.next();
     if (step.done === true) return finish(step.value);
+    this.#core.leases.unreadCalls.renewalHeld();
     this.#longRenewals.push({ call: this.#held.hold(record), check, finish });
     if (this.#longRenewals.length === 1) this.#clock.defer(this.#advanceRenewals);
   }
 
+  #checkRenewalOnApplyThread(low: number, high: number, run: () => void, deny: (error: EtcdError) => void): void {
+    const { leases, requests } = this.#core;
+    const { record } = this.#call;
+    const call = this.#held.hold(record);
+    leases.unreadCalls.renewalHeld();
+    requests.permissions.check(record.caller, Permission.RenewLease, low, high, (error) => {
+      this.#resume(call, error === null ? run : () => deny(error));
+      leases.unreadCalls.renewalReleased();
+    });
+  }
+
   readonly #advanceRenewals = (): void => {
     const renewals = this.#longRenewals;
-    for (let isCanceled = true; isCanceled && renewals.first !== undefined; renewals.dropFirst()) {
+    for (let i = 0; i < renewalStepsMax && renewals.first !== undefined; i++) {
       const { call, check, finish } = renewals.first;
-      isCanceled = !this.#held.has(call);
+      const isCanceled = !this.#held.has(call);
       const step = isCanceled ? check.return(null) : check.next();
-      if (step.done !== true) renewals.push(renewals.first);
-      else if (!isCanceled) this.#resume(call, () => finish(step.value));
+      if (step.done === true) {
+        if (!isCanceled) this.#resume(call, () => finish(step.value));
+        this.#core.leases.unreadCalls.renewalReleased();
+      } else renewals.push(renewals.first);
+      renewals.dropFirst();
     }
     if (renewals.length > 0) this.#clock.defer(this.#advanceRenewals);
   };

@@ -10,10 +10,8 @@ import { KeysReplica } from "../../state/lease/index.js";
 import { checkIdentity, identityOfUser } from "../requests/authorizer.js";
 import type { AccessObserver } from "./access-events.js";
 
-/** Number of keys in the first step of a check. It is small because every renewal in a batch of calls takes that step. */
-const firstStepKeys = 16;
-/** Number of keys in each later step: about 0.5 ms of work. */
-const stepKeys = 2000;
+/** Number of keys in one step of a check. It is small because every renewal in a batch of calls takes the first step. */
+const stepKeys = 16;
 
 /** An authenticated user. `authRevision` is as in `TokenOwner`. */
 interface Caller {
@@ -67,7 +65,7 @@ export class LeaseAccess implements AccessObserver {
         const key = walk.keys.nextOf(walk);
         if (key === null) return null;
         if (!rights!.allows(Access.Write, key, 0, key.length, 0, 0)) return ErrPermissionDenied;
-        if (count % stepKeys === firstStepKeys) yield;
+        if (count > 0 && count % stepKeys === 0) yield;
       }
     } finally {
       walk.keys.endWalk(walk);

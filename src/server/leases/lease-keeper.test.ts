@@ -67,6 +67,19 @@ test("does not expire a lease while its renewal may be unread", () => {
   assert.deepEqual(harness.proposed, [Uint8Array.of(0x08, 2)]);
 });
 
+test("a renewal that waits for its permission check delays expiry, but only for a limited time", () => {
+  const harness = new LeaseHarness();
+  harness.event(1, 2);
+  harness.event(2, 2);
+  harness.advance(1900);
+  harness.keeper.unreadCalls.renewalHeld();
+  harness.advance(1500);
+  assert.deepEqual(harness.proposed, []);
+  assert.ok(harness.keeper.keepAlive(5, 1, 0));
+  harness.advance(1000);
+  assert.deepEqual(harness.proposed, [Uint8Array.of(0x08, 2)]);
+});
+
 test("expires a lease under sustained load, once all calls that arrived before its end have been read", () => {
   const harness = new LeaseHarness();
   const { unreadCalls } = harness.keeper;

@@ -7,6 +7,10 @@
  *
  * Thread: main.
  */
+
+/** Longest time by which held renewals delay expiry, so that a client cannot prevent it. */
+const heldMsMax = 2000;
+
 export class UnreadCalls {
   #readUpToMs = -Infinity;
   /** Whether reading has paused, and has not reached the end of the calls since. */
@@ -15,10 +19,22 @@ export class UnreadCalls {
   #hasPaused = false;
   #waitingBytesMax = 0;
   #step: { readonly startMs: number; bytesLeft: number } | null = null;
+  #heldRenewals = 0;
+  /** The value of `#readUpToMs` when no renewal was held last. */
+  #heldSinceMs = -Infinity;
 
   /** Calls that arrived before this time have been read, as of the last tick. */
   get readUpToMs(): number {
-    return this.#readUpToMs;
+    return this.#heldRenewals === 0 ? this.#readUpToMs : Math.max(this.#heldSinceMs, this.#readUpToMs - heldMsMax);
+  }
+
+  /** Called when a renewal waits for its permission check. It counts as unread until `renewalReleased`. */
+  renewalHeld(): void {
+    if (this.#heldRenewals++ === 0) this.#heldSinceMs = this.#readUpToMs;
+  }
+
+  renewalReleased(): void {
+    this.#heldRenewals--;
   }
 
   /** Called when the member leaves calls unread. At most `waitingBytesMax` bytes can precede a client's next call. */
