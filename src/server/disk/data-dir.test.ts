@@ -5,6 +5,7 @@ import { afterEach, beforeEach, test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import { fileFormatOf } from "../../storage/snap/index.js";
+import { convertInPlace } from "../offline/conversion.js";
 import { DataDirError, LogLossError } from "./data-access.js";
 import {
   beginBootstrap,
@@ -330,5 +331,20 @@ test("a corrupt switch marker is reported, and no staged file is removed", () =>
     writeFileSync(switchMark, content);
     assert.throws(hold, (error) => error instanceof DataDirError && error.message.includes(`${switchMark} is corrupt`));
     assert.ok(existsSync(staging) && existsSync(switchMark));
+  }
+});
+
+test("an interrupted repair or first start cannot be converted to etcd, and needs no conversion to etcd-ts", async () => {
+  writeWal();
+  writeDb();
+  const { repairMark, bootstrapMark } = memberPaths(dataDir(), "");
+  const options = { from: { dataDir: dataDir(), walDir: "" }, onProgress: () => {}, discardV2Data: false };
+  for (const [mark, error] of [
+    [repairMark, /is being repaired/],
+    [bootstrapMark, /holds no data yet/],
+  ] as const) {
+    writeFileSync(mark, "");
+    await assert.rejects(convertInPlace({ ...options, format: "etcd" }), error);
+    assert.equal(await convertInPlace({ ...options, format: "etcd-ts" }), null);
   }
 });

@@ -3,8 +3,9 @@
  * space returns. It lets the next run clear the alarm too, because a member with a full disk may exit. Writing it is
  * best effort: without the file, the alarm stays until an operator disarms it.
  */
-import { existsSync } from "node:fs";
-import { removeDurably, writeDurably } from "../../platform/base/index.js";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { dirname } from "node:path";
+import { syncDirectory } from "../../platform/base/index.js";
 
 export class LowDiskMark {
   readonly #path: string;
@@ -23,8 +24,10 @@ export class LowDiskMark {
     if (isSet === this.#isSet) return;
     this.#isSet = isSet;
     try {
-      if (isSet) writeDurably(this.#path, "");
-      else removeDurably(this.#path);
+      if (isSet) writeFileSync(this.#path, "");
+      else rmSync(this.#path, { force: true });
+      // Heartbeats must not wait for the disk.
+      syncDirectory(dirname(this.#path)).catch(() => {});
     } catch {
       // The disk is full or failing. The code that writes the member's data will report that.
     }

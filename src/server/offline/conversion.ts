@@ -75,8 +75,10 @@ export async function convertInPlace({
   const held = holdDataDir(from, silentLogger);
   try {
     recoverDataDir(held, silentLogger);
-    if (classifyDataDir(paths).kind === "etcd-member")
-      return format === "etcd" ? null : await switchFromEtcd(held, { onProgress }, policy);
+    const { kind } = classifyDataDir(paths);
+    if (kind === "etcd-member") return format === "etcd" ? null : await switchFromEtcd(held, { onProgress }, policy);
+    // A start script may convert before every start, and only a start can finish these.
+    if (format === "etcd-ts" && (kind === "bootstrapping" || kind === "repairing")) return null;
     checkDataDirComplete(paths);
     return format === "etcd-ts" ? null : await switchToEtcd(held, onProgress, policy);
   } finally {
