@@ -36,7 +36,7 @@ export class FollowerStream {
   #sentCommit = 0;
   /** The last entry whose commit the follower waits to hear of, or 0. */
   #awaitedCommit = 0;
-  /** Ticks since the last response, up to the election timeout. */
+  /** Ticks since the last response or proposal, up to the election timeout. */
   #silentTicks = 0;
 
   /** The stream starts at the end of the Raft log. If the follower lacks that entry, it rejects the first append. */
@@ -110,6 +110,11 @@ export class FollowerStream {
       replicatedIndex,
     });
     if (commit > this.#sentCommit) this.#recordCommit(commit);
+  }
+
+  /** A member forwards proposals only while it has a leader, and its responses can queue after megabytes of them. */
+  onProposal(): void {
+    this.#silentTicks = 0;
   }
 
   /** Returns whether `matchIndex` has advanced. */

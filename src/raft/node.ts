@@ -326,7 +326,10 @@ export class RaftNode {
   // Requests of clients, which go to the leader (§6.2).
 
   #propose(from: bigint, entries: readonly EntryBatch[]): Outcome {
-    if (this.#role.kind === "leader") return this.#role.propose(entries);
+    if (this.#role.kind === "leader") {
+      if (from !== this.id) this.#role.streamTo(from)?.onProposal();
+      return this.#role.propose(entries);
+    }
     const to = this.leader;
     if (to === none) return "noLeader";
     this.#member.send({ kind: "proposal", from, to, entries });

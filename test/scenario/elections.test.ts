@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { none } from "../../src/raft/index.js";
 import { inRole, led, roles, started, T } from "./cluster.js";
 import type { Member } from "./member.js";
-import { entriesOf, kinds, kindsOf, pick } from "./messages.js";
+import { entriesOf, kinds, kindsOf, pick, proposal } from "./messages.js";
 
 const five = [1n, 2n, 3n, 4n, 5n];
 const upToDate = { lastIndex: 9, lastTerm: 1 };
@@ -425,6 +425,20 @@ test("responses to appends keep a leader in office, as those to heartbeats do (ย
     }
     assert.equal(one.node.role, "leader", kind);
   }
+});
+
+test("forwarded proposals keep a leader in office, but its own do not (ยง6.2)", () => {
+  const { one } = led();
+  for (let i = 0; i < 3 * T; i++) {
+    one.tick();
+    one.receive(2n, "proposal", { entries: [proposal("a")] });
+  }
+  assert.equal(one.node.role, "leader");
+  for (let i = 0; i < 2 * T; i++) {
+    one.tick();
+    one.node.propose(proposal("b"));
+  }
+  assert.equal(one.node.leader, none);
 });
 
 test("a member that is told to step down keeps its term and vote, and knows no leader", () => {
