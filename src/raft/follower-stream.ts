@@ -16,6 +16,9 @@ const checked = -1;
 
 export type StreamMode = "pipelining" | "probing" | "snapshot";
 
+/** Election timeouts for which proposals replace responses. They do not prove that the follower hears the leader. */
+const delayedTimeoutsMax = 3;
+
 export class FollowerStream {
   readonly to: bigint;
   /** The latest round of heartbeats that the follower has responded to while reads wait, or 0. */
@@ -36,8 +39,10 @@ export class FollowerStream {
   #sentCommit = 0;
   /** The last entry whose commit the follower waits to hear of, or 0. */
   #awaitedCommit = 0;
-  /** Ticks since the last response or proposal, up to the election timeout. */
+  /** Ticks since the last response, up to `delayedTimeoutsMax` election timeouts. */
   #silentTicks = 0;
+  /** Ticks for which the last forwarded proposal still counts as contact. */
+  #proposalTicksLeft = 0;
 
   /** The stream starts at the end of the Raft log. If the follower lacks that entry, it rejects the first append. */
   constructor(member: Member, to: bigint) {
@@ -62,6 +67,15 @@ export class FollowerStream {
     return this.#silentTicks < this.#member.settings.electionTicks;
   }
 
+  /** Whether the follower responds, or forwards proposals after which its responses may be queued. */
+  get isInContact(): boolean {
+    return this.isActive || (this.#proposalTicksLeft > 0 && this.#mayBeDelayed);
+  }
+
+  get #mayBeDelayed(): boolean {
+    return this.#silentTicks < delayedTimeoutsMax * this.#member.settings.electionTicks;
+  }
+
   /** Whether an empty append would advance the follower's commit index, and can be sent now. */
   get canSendCommit(): boolean {
     const commit = Math.min(this.#member.log.commitIndex, this.#nextIndex - 1);
@@ -73,7 +87,8 @@ export class FollowerStream {
   }
 
   tick(): void {
-    if (this.isActive) this.#silentTicks++;
+    if (this.#mayBeDelayed) this.#silentTicks++;
+    if (this.#proposalTicksLeft > 0) this.#proposalTicksLeft--;
     const sentIndex = this.#nextIndex - 1;
     this.#overdueIndex = this.#mode === "pipelining" && sentIndex > this.#matchIndex ? sentIndex : 0;
   }
@@ -112,9 +127,8 @@ export class FollowerStream {
     if (commit > this.#sentCommit) this.#recordCommit(commit);
   }
 
-  /** A member forwards proposals only while it has a leader, and its responses can queue after megabytes of them. */
   onProposal(): void {
-    this.#silentTicks = 0;
+    this.#proposalTicksLeft = this.#member.settings.electionTicks;
   }
 
   /** Returns whether `matchIndex` has advanced. */

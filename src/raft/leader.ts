@@ -107,7 +107,7 @@ export class Leader {
     if (this.#member.log.hasPendingChange) this.advanceCommit();
     if (--this.#ticksUntilQuorumCheck > 0) return true;
     this.#ticksUntilQuorumCheck = settings.electionTicks;
-    return configuration.quorumValue(this.#streams.map((stream) => (stream === null || stream.isActive ? 1 : 0))) > 0;
+    return configuration.quorumValue(this.#streams.map((stream) => Number(stream?.isInContact ?? true))) > 0;
   }
 
   /** Followers write the new entries in parallel with the leader, so the appends go first (§10.2.1). */

@@ -427,18 +427,14 @@ test("responses to appends keep a leader in office, as those to heartbeats do (�
   }
 });
 
-test("forwarded proposals keep a leader in office, but its own do not (§6.2)", () => {
+test("forwarded proposals keep a leader in office, but only for three election timeouts (§6.2)", () => {
   const { one } = led();
-  for (let i = 0; i < 3 * T; i++) {
-    one.tick();
+  let ticks = 0;
+  for (; one.node.role === "leader" && ticks < 10 * T; ticks++) {
     one.receive(2n, "proposal", { entries: [proposal("a")] });
-  }
-  assert.equal(one.node.role, "leader");
-  for (let i = 0; i < 2 * T; i++) {
     one.tick();
-    one.node.propose(proposal("b"));
   }
-  assert.equal(one.node.leader, none);
+  assert.equal(Math.floor(ticks / T), 3);
 });
 
 test("a member that is told to step down keeps its term and vote, and knows no leader", () => {
