@@ -116,8 +116,10 @@ export class ProposalFilter {
   }
 
   /** Returns a heartbeat that tells the follower which proposals have arrived, and whether the direct link is broken. */
-  confirmIn(heartbeat: Heartbeat, isBroken: boolean): Heartbeat {
-    return { ...heartbeat, link: { isBroken, session: this.#session, expectedNumber: this.#expected } };
+  confirmIn({ kind, from, to, term, commit, context, replicatedIndex }: Heartbeat, isBroken: boolean): Heartbeat {
+    const link = { isBroken, session: this.#session, expectedNumber: this.#expected };
+    // With a spread, each copy would get its own hidden class in Node.js 20, which slows all code that reads messages.
+    return { kind, from, to, term, commit, context, replicatedIndex, link };
   }
 
   /** Returns the proposal without its number, or null if it must be dropped. */

@@ -152,9 +152,10 @@ export function fromWire(wire: WireMessage): Message | null {
     case MessageType.Snap:
       return snapshot && { kind: "snapshot", from, to, term, snapshot };
     case MessageType.Heartbeat: {
-      const heartbeat = { kind: "heartbeat", from, to, term, commit, context, replicatedIndex: index } as const;
-      if (logTerm === 0 && !reject) return heartbeat;
-      return { ...heartbeat, link: { isBroken: reject, session: logTerm, expectedNumber: rejectHint } };
+      const kind = "heartbeat";
+      if (logTerm === 0 && !reject) return { kind, from, to, term, commit, context, replicatedIndex: index };
+      const link = { isBroken: reject, session: logTerm, expectedNumber: rejectHint };
+      return { kind, from, to, term, commit, context, replicatedIndex: index, link };
     }
     case MessageType.HeartbeatResp: {
       const kind = "heartbeatResponse";

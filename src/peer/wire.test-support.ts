@@ -13,7 +13,8 @@ interface Stream {
 /** The outgoing streams of one member. */
 export class Wire {
   readonly #decoded: WireMessage[] = [];
-  readonly #streams = new Map<string, Stream>();
+  readonly #streams = new Map<bigint, Stream>();
+  readonly #appendStreams = new Map<bigint, Stream>();
 
   roundTrip(m: Message): Message {
     const { encoder, decoder } = this.#streamOf(m);
@@ -30,14 +31,14 @@ export class Wire {
 
   #streamOf({ kind: messageKind, from, to }: Message): Stream {
     const kind = messageKind === "append" ? StreamKind.MsgApp : StreamKind.Message;
-    const name = `${kind} ${to}`;
-    const found = this.#streams.get(name);
+    const streams = messageKind === "append" ? this.#appendStreams : this.#streams;
+    const found = streams.get(to);
     if (found !== undefined) return found;
     const stream = {
       encoder: new StreamEncoder(kind),
       decoder: new StreamDecoder(kind, { from, to }, (each) => this.#decoded.push(each)),
     };
-    this.#streams.set(name, stream);
+    streams.set(to, stream);
     return stream;
   }
 }

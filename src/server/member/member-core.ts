@@ -348,7 +348,8 @@ export class MemberCore implements RaftListener {
     cluster.tick(stalledMs);
     const { progress } = this.#dependencies.apply;
     this.#autoCompaction?.tick(now, {
-      ...progress,
+      revision: progress.revision,
+      compactRevision: progress.compactRevision,
       isLeader: this.isLeader,
       isCorrupt: space.isCorrupt || this.#isDiverged,
     });

@@ -215,7 +215,6 @@ export class Withdrawal {
     const peers = this.#surveyMs === Infinity ? "failing" : this.#peers;
     this.#peersWorkingMs = peers === "working" ? Math.min(this.#peersWorkingMs, nowMs()) : Infinity;
     const health = nextHealth(previous, {
-      ...condition,
       peers,
       peersWorkingFor: Math.max(0, nowMs() - this.#peersWorkingMs) / this.#periodMs,
       isBypassed: condition.storage === "disk-full" && this.isQuorumFull !== true,
@@ -223,6 +222,7 @@ export class Withdrawal {
       // A member that is still starting has no clients.
       mayWithdraw: config.autoWithdraw && publisher.isPublished,
       mayWithdrawIsolated: config.withdrawWhenIsolated || view.isServingLearner,
+      ...condition,
     });
     const [before, reason] = [reasonOf(previous), reasonOf(health)];
     if (health.state === previous.state && reason === before) return;
