@@ -68,6 +68,7 @@ export interface NewEntry {
 export class Checker {
   readonly oracle = new Oracle();
   readonly #members: () => readonly CheckedMember[];
+  readonly #onViolation: (kind: string, detail: string) => never;
   /** Committed entries by index. Element 0 is a placeholder. */
   readonly #committed: CommittedEntry[] = [{ term: 0, digest: "" }];
   /** The digests of the committed requests, each of which has its own ID. */
@@ -101,7 +102,9 @@ export class Checker {
   /** Highest commit index that any member has revealed, in a message, in its hard state or by applying entries. */
   #observedCommit = 0;
 
-  constructor(members: () => readonly CheckedMember[]) {
+  /** `fail` must record the violation before it throws, because the server may catch the exception. */
+  constructor(members: () => readonly CheckedMember[], fail: (kind: string, detail: string) => never) {
+    this.#onViolation = fail;
     this.#members = members;
   }
 
@@ -138,7 +141,7 @@ export class Checker {
   }
 
   #fail(kind: string, detail: string): never {
-    throw new SimulationFailure(kind, detail);
+    return this.#onViolation(kind, detail);
   }
 
   /** Called when a member writes entries to its WAL. */

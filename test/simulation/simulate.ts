@@ -31,6 +31,7 @@ Runs whole clusters on a simulated network, disk and clock, and checks their cor
   --workers N        number of worker processes (default: one per core)
   --scenario FILE    replay a saved scenario
   --no-shrink        save failing scenarios without shrinking them
+  --no-coverage      run faster, without checking which branches and modules are reached
   --help             show this help
 
 SEED=81247 npm run simulate replays that one seed exactly (add --long for its long run).
@@ -61,7 +62,7 @@ function summaryLines(summary: SeedSummary): string[] {
     `${done} seeds, ${hours} simulated hours, ${perSeed} ms CPU per seed, ${events} events`,
     counted(counts),
     `faults: ${counted(faultCounts)}`,
-    "rare branches:",
+    ...(Object.keys(branchCounts).length > 0 ? ["rare branches:"] : []),
     ...Object.entries(branchCounts).map(([name, count]) => `${String(count).padStart(10)}  ${name}`),
     failures.length === 0 ? "all passed" : `FAILED: ${failures.map(({ seed }) => seed).join(", ")}`,
   ];
@@ -135,6 +136,7 @@ interface Options {
   readonly workers: number | null;
   readonly scenario: string | null;
   readonly mayShrink: boolean;
+  readonly countsBranches: boolean;
   /** The single seed to run, or null to run many. */
   readonly seed: number | null;
 }
@@ -161,6 +163,7 @@ function optionsOf(args: readonly string[], env: NodeJS.ProcessEnv): Options | n
     workers: isMissing(values.workers) ? null : parseInteger("--workers", values.workers, 1, 1024),
     scenario: values.scenario ?? null,
     mayShrink: !values["no-shrink"],
+    countsBranches: !values["no-coverage"],
     seed: isMissing(seed) ? null : parseInteger("SEED", seed, 0, seedMax),
   };
 }
@@ -176,6 +179,7 @@ function parseOptions(args: readonly string[]) {
         long: { type: "boolean", default: false },
         workers: { type: "string" },
         scenario: { type: "string" },
+        "no-coverage": { type: "boolean", default: false },
         "no-shrink": { type: "boolean", default: false },
       },
     });
@@ -197,20 +201,20 @@ function readScenario(path: string): Scenario {
   }
 }
 
-async function runMany({ count, first, isLong, workers, mayShrink }: Options): Promise<boolean> {
+async function runMany({ count, first, isLong, workers, mayShrink, countsBranches }: Options): Promise<boolean> {
   const firstSeed = first ?? Math.floor(Math.random() * 2 ** 31);
   print(`seeds ${firstSeed} to ${firstSeed + count - 1}, commit ${commit()}`);
   const summary = await runSeeds({
     firstSeed,
     count,
     isLong,
-    countsBranches: true,
+    countsBranches,
     ...(workers === null ? {} : { workers }),
     onResult: progress(count),
   });
   for (const line of summaryLines(summary)) print(line);
   const unreached =
-    count >= seedsToReachAll[isLong ? "long" : "short"]
+    countsBranches && count >= seedsToReachAll[isLong ? "long" : "short"]
       ? [...unreachedBranches(summary.branchCounts), ...unreachedModules(summary.functionCounts)]
       : [];
   for (const name of unreached) print(`FAILED: never reached: ${name}`);

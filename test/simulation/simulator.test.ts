@@ -52,6 +52,18 @@ test("promise callbacks run as part of the event that triggered them", async () 
   assert.equal(laterEvents, 0);
 });
 
+test("a violation fails the run even if the server catches its exception", async () => {
+  const world = worldWith({});
+  world.timeline.at(100, () => assert.throws(() => world.checker.released(world.leader, 2, 1)));
+  assert.equal((await world.run()).failure?.kind, "release after flush");
+});
+
+test("a member that stops without having been removed fails the run", async () => {
+  const world = worldWith({});
+  world.timeline.at(100, () => world.leader.onRemoved());
+  assert.equal((await world.run()).failure?.kind, "liveness: members return to service");
+});
+
 test("healing resumes paused threads", async () => {
   const pause: Fault = { kind: "pause", atMs: 3000, member: leader, forMs: 3_600_000, threads: "both" };
   const { failure, faultCounts } = await worldWith({ faults: [pause] }).run();

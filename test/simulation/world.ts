@@ -111,7 +111,7 @@ export class World {
     this.clusterId = clusterIdOf(this.founders.map(({ id }) => id));
     this.members = this.founders.map((each, i) => new SimulatedMember(this, i, each));
     for (const member of this.members) this.#byId.set(member.id, member);
-    this.checker = new Checker(() => this.members);
+    this.checker = new Checker(() => this.members, (kind, detail) => this.fail(kind, detail));
     this.checker.bootstrapIndex = this.founders.length;
     this.checker.proposed = ({ id }, entry) =>
       this.leaseChecks.proposed(this.memberOf(id)!, entry, this.checker.leaderOf(entry.term));
@@ -257,6 +257,7 @@ export class World {
     await this.expect("equal state", catchUpMs, () => this.#areEqual());
     await this.#checkKeys();
     await this.#checkStableLeader();
+    await this.expect("liveness: members return to service", convergeMs, () => this.#areInService());
     this.#checkHistory();
   }
 
@@ -318,7 +319,7 @@ export class World {
     await this.expect("liveness: requests finish", finishMs, done, () => timeouts() * requestTimeoutMs(this.config));
   }
 
-  /** Checks that a new write succeeds on each member for which `mustServe` is true, and that no alarm remains. */
+  /** Checks that a write and a linearizable read succeed on each member that `mustServe`, and that no alarm remains. */
   async expectWrites(
     kind: string,
     mustServe: (member: SimulatedMember, hasAnyServed: boolean) => boolean,
@@ -354,7 +355,9 @@ export class World {
   #writeAt(at: SimulatedMember, done: (success: boolean) => void): void {
     const member = this.members.indexOf(at);
     const fields = { atMs: 0, client: -1, keys: [`final-${member}`], timeoutMs: 8000, needsLeader: member % 2 === 1 };
-    this.clients.perform({ ...fields, member, kind: "put", value: `final-${this.#finalWrites++}` }, done);
+    this.clients.perform({ ...fields, member, kind: "put", value: `final-${this.#finalWrites++}` }, (success) =>
+      success && at.isListening ? this.clients.perform({ ...fields, member, kind: "get", value: "" }, done) : done(false),
+    );
   }
 
   #converged(): boolean {
@@ -401,6 +404,16 @@ export class World {
     const mayMove =
       this.leader.config.leaderPriority > config.leaderPriority || process?.core?.withdrawal.reason === "drained";
     if (after !== before && !mayMove) this.fail("liveness: the leader stays", `term ${before}, then ${after}`);
+  }
+
+  /** Simulated clients also use a member that has withdrawn, and the other checks skip one that believes it is removed. */
+  #areInService(): boolean {
+    return this.checker.membership.every(({ id }) => {
+      const member = this.memberOf(id);
+      if (member?.stoppedOnCorruption === true || member?.hasDiverged === true) return true;
+      const state = member?.process?.core?.withdrawal.health.state;
+      return (state === "serving" || state === "drained") && this.isActive(member!);
+    });
   }
 
   /** Returns whether all members store byte-identical data, which must hold once they have all finished compacting. */
