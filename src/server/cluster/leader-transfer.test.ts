@@ -243,3 +243,17 @@ test("a shutdown waits only briefly for the health report of a hung peer, and th
   harness.stall(300);
   assert.deepEqual(harness.transfers, [3n]);
 });
+
+test("a shutdown continues once any other member leads, but MoveLeader waits for its target", () => {
+  const harness = new Harness(3);
+  const results: unknown[] = [];
+  harness.active.set(2n, 100);
+  harness.subject.moveLeader(2n, () => results.push("moved"));
+  harness.subject.transferBeforeShutdown((error) => results.push(error));
+  for (const [lead, expected] of [[0n, []], [3n, [null]]] as const) {
+    harness.lead = lead;
+    harness.subject.leaderChanged();
+    harness.stall(200);
+    assert.deepEqual(results, expected);
+  }
+});

@@ -53,6 +53,7 @@ interface LeaderTransferOptions {
 interface PendingTransfer {
   readonly target: bigint;
   readonly startMs: number;
+  /** Finite only for a shutdown, for which any other successor will do as well. */
   readonly deadlineMs: number;
   readonly done: (error: EtcdError | null) => void;
 }
@@ -167,8 +168,10 @@ export class LeaderTransfer {
 
   /** Called when a leader is elected or lost. */
   leaderChanged(): void {
-    const lead = this.#options.raft.leader;
-    for (const move of this.#pendingTransfers) if (move.target === lead) this.#finish(move);
+    const { leader } = this.#options.raft;
+    const hasSuccessor = leader !== none && !this.#isLeader;
+    for (const move of this.#pendingTransfers)
+      if (move.target === leader || (hasSuccessor && Number.isFinite(move.deadlineMs))) this.#finish(move);
   }
 
   /** `stalledMs` is the result of `WalWrites.stalledMs`. */
@@ -210,12 +213,12 @@ export class LeaderTransfer {
   }
 
   #finish(move: PendingTransfer): void {
-    const { localId, logger, nowMs } = this.#options;
+    const { localId, logger, raft, nowMs } = this.#options;
     this.#pendingTransfers.delete(move);
     logger.info("leadership transfer finished", {
       "local-member-id": memberIdText(localId),
       "old-leader-member-id": memberIdText(localId),
-      "new-leader-member-id": memberIdText(move.target),
+      "new-leader-member-id": memberIdText(raft.leader),
       took: `${Math.round(nowMs() - move.startMs)}ms`,
     });
     move.done(null);
