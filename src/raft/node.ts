@@ -133,6 +133,11 @@ export class RaftNode {
     return this.#leading?.progress() ?? [];
   }
 
+  uncommittedEntries(): EntryBatch[] {
+    const { entries, commitIndex, lastIndex } = this.#member.log;
+    return commitIndex < lastIndex ? entries.slice(commitIndex + 1, lastIndex) : [];
+  }
+
   receive(message: Message): Outcome {
     const outcome = isValidMessage(message, this.id) ? this.#route(message) : "invalid";
     if (outcome === "invalid") {

@@ -153,3 +153,17 @@ test("elects a new leader as soon as both followers detect the leader's exit, in
     assert.deepEqual(others, [], `seed ${seed}`);
   }
 });
+
+test("a quorum without space even for the alarm settles on a leader, which serves reads", async () => {
+  const [settledMs, durationMs] = [faultMs + 6000, faultMs + 10_000];
+  const operations = puts(3)
+    .filter(({ atMs }) => atMs > faultMs && atMs < durationMs)
+    .map((put): Operation => (put.atMs < faultMs + 2000 ? put : { ...put, kind: "get" }));
+  const fill = (member: number): Fault => ({ kind: "fullDisk", atMs: faultMs, member, forMs: endMs, bytes: 0 });
+  const trace = await run(3, [0, 1, 2].map(fill), { durationMs, operations });
+  assert.deepEqual(
+    leaders(trace).filter(({ atMs }) => atMs > settledMs),
+    [],
+  );
+  assert.deepEqual(new Set(callsOf(trace, [settledMs, durationMs], "").map(({ outcome }) => outcome)), new Set(["ok"]));
+});

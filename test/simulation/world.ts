@@ -111,7 +111,10 @@ export class World {
     this.clusterId = clusterIdOf(this.founders.map(({ id }) => id));
     this.members = this.founders.map((each, i) => new SimulatedMember(this, i, each));
     for (const member of this.members) this.#byId.set(member.id, member);
-    this.checker = new Checker(() => this.members, (kind, detail) => this.fail(kind, detail));
+    this.checker = new Checker(
+      () => this.members,
+      (kind, detail) => this.fail(kind, detail),
+    );
     this.checker.bootstrapIndex = this.founders.length;
     this.checker.proposed = ({ id }, entry) =>
       this.leaseChecks.proposed(this.memberOf(id)!, entry, this.checker.leaderOf(entry.term));
@@ -356,7 +359,9 @@ export class World {
     const member = this.members.indexOf(at);
     const fields = { atMs: 0, client: -1, keys: [`final-${member}`], timeoutMs: 8000, needsLeader: member % 2 === 1 };
     this.clients.perform({ ...fields, member, kind: "put", value: `final-${this.#finalWrites++}` }, (success) =>
-      success && at.isListening ? this.clients.perform({ ...fields, member, kind: "get", value: "" }, done) : done(false),
+      success && at.isListening
+        ? this.clients.perform({ ...fields, member, kind: "get", value: "" }, done)
+        : done(false),
     );
   }
 

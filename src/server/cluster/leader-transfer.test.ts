@@ -250,7 +250,10 @@ test("a shutdown continues once any other member leads, but MoveLeader waits for
   harness.active.set(2n, 100);
   harness.subject.moveLeader(2n, () => results.push("moved"));
   harness.subject.transferBeforeShutdown((error) => results.push(error));
-  for (const [lead, expected] of [[0n, []], [3n, [null]]] as const) {
+  for (const [lead, expected] of [
+    [0n, []],
+    [3n, [null]],
+  ] as const) {
     harness.lead = lead;
     harness.subject.leaderChanged();
     harness.stall(200);

@@ -32,6 +32,8 @@ const groupBytes = 64 << 10;
 
 /** The space that must remain, in multiples of the floor. */
 const Margin = {
+  /** To store the empty entry without which a new leader serves no reads, if no quorum has space. */
+  Election: 0,
   /** To store the alarm, the deletes and the compactions of a cluster in which no quorum has space. */
   Recovery: 1 / 16,
   /** To accept a client's delete, so that the compaction after it still fits. */
@@ -164,7 +166,9 @@ export class DiskSpace {
       largestBytes = Math.max(largestBytes, largestEntryBytes(batch));
     }
     this.#check(bytes, largestBytes);
-    if (this.#isLow && !this.#fits(bytes, isRecovering ? Margin.Recovery : Margin.Peer, largestBytes)) return false;
+    const isElection = batches.length > 0 && bytes === 0;
+    const margin = !isRecovering ? Margin.Peer : isElection ? Margin.Election : Margin.Recovery;
+    if (this.#isLow && !this.#fits(bytes, margin, largestBytes)) return false;
     this.#admitted += bytes;
     this.#noteSize(largestBytes);
     return true;

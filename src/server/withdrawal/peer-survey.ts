@@ -15,11 +15,13 @@ export class PeerStatus {
   /** When the peer last completed a linearizable read. */
   workingMs = -Infinity;
   respondedMs = -Infinity;
+  /** When the peer last was withdrawn, stalled or disconnected. A timeout alone shows none of these. */
+  unavailableMs = -Infinity;
 }
 
 interface PeerSurveyOptions {
   readonly view: Pick<ClusterView, "others">;
-  readonly network: Pick<PeerNetwork, "sendRequest">;
+  readonly network: Pick<PeerNetwork, "sendRequest" | "activeSince">;
   readonly nowMs: () => number;
 }
 
@@ -61,6 +63,8 @@ export class PeerSurvey {
     const record = (health: PeerHealth | "unreachable"): void => {
       status.health = health;
       if (health === "healthy" || health === "slow" || health === "stalled") status.workingMs = sentMs;
+      const isDisconnected = health === "unreachable" && network.activeSince(member.id) === null;
+      if (health === "withdrawn" || health === "stalled" || isDisconnected) status.unavailableMs = sentMs;
     };
     this.#statuses.set(member.id, status);
     this.#asking.add(member.id);

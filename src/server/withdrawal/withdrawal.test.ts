@@ -1,9 +1,10 @@
 /** Tests the decisions of several members that survey each other, with symptoms that the test sets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SeededPrng, silentLogger } from "../../platform/base/index.js";
+import { EntryBatch, EntryType, SeededPrng, silentLogger } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
 import { ErrTimeout } from "../../proto/errors/index.js";
+import { RequestField } from "../../proto/index.js";
 import { FakePeers } from "../cluster/fake-peers.test-support.js";
 import { LeaderTransfer } from "../cluster/leader-transfer.js";
 import type { Condition } from "./health.js";
@@ -29,6 +30,13 @@ const conditions = {
   cutOff: { ...sound, cutOffFor: 5 },
 } as const;
 
+const put = EntryBatch.single({
+  term: 1,
+  index: 2,
+  type: EntryType.Normal,
+  data: Uint8Array.of(RequestField.Put * 8 + 2),
+});
+
 class Members {
   now = 0;
   leader = 0;
@@ -41,6 +49,8 @@ class Members {
   readonly cuts = new Set<string>();
   readonly priorities = new Map<bigint, number>();
   readonly etcdMembers = new Set<number>();
+  /** While this is set, requests wait in it for the test to respond. */
+  held: FakePeers["pending"] | null = null;
 
   constructor(count: number, flags: string[] = [], learner = -1) {
     const { config } = loadConfig(flags, {}) as { config: Config };
@@ -57,6 +67,7 @@ class Members {
       transferee: 0n,
       progress: () => voters.map(({ id }) => ({ id, match: 1, isActive: true })),
       log: { lastIndex: 2 },
+      uncommittedEntries: () => [put],
       abdicate: (id: bigint) => (this.leader = Number(id)),
       transferLeadership: (id: bigint) => (this.leader = Number(id)),
     };
@@ -114,12 +125,16 @@ class Members {
   }
 
   #networkOf(from: number): FakePeers {
-    return new FakePeers(({ peer, request, respond }) => {
+    const isCut = (to: number): boolean => this.cuts.has(`${Math.min(from, to)}${Math.max(from, to)}`);
+    const peers = new FakePeers(({ peer, request, respond }) => {
       const to = Number(peer.id);
-      if (this.cuts.has(`${Math.min(from, to)}${Math.max(from, to)}`)) respond(null);
+      if (this.held !== null) this.held.push({ peer, request, respond });
+      else if (isCut(to)) respond(null);
       else if (this.etcdMembers.has(to)) respond({ value: request.topic === "health" ? null : false });
       else this.all[to]!.reportHealth((value) => respond({ value }));
     });
+    peers.activeSince = (id) => (isCut(Number(id)) ? null : 0);
+    return peers;
   }
 
   #canRead(member: number): boolean {
@@ -130,6 +145,13 @@ class Members {
   set(member: number, condition: keyof typeof conditions): this {
     this.symptoms[member]!.condition = conditions[condition];
     return this;
+  }
+
+  /** Starts a drain. The returned list receives its result. */
+  drain(member: number): string[] {
+    const results: string[] = [];
+    this.all[member]!.drain((error) => results.push(error?.message ?? "drained"));
+    return results;
   }
 
   /** Advances the time, and returns each member's reason. */
@@ -276,6 +298,40 @@ test("a drain fails if the quorum would depend on a peer whose WAL has stalled",
   let result: string | undefined;
   members.all[2]!.drain((error) => (result = error?.message));
   assert.deepEqual([members.after(1), result], [noneWithdrawn, "etcdserver: unhealthy cluster"]);
+});
+
+test("a drain waits for connected peers whose responses time out or take over a second", () => {
+  const members = new Members(3);
+  const results = members.drain(2);
+  members.held = [];
+  for (const response of [null, { value: "healthy" }] as const) {
+    members.after(1.4);
+    for (const { respond } of members.held.splice(0)) respond(response);
+  }
+  members.after(0.1);
+  assert.deepEqual(results, ["drained"]);
+});
+
+test("a drain fails at once without a peer's connection, and that failure does not decide the next drain", () => {
+  const members = new Members(3);
+  members.cuts.add("12");
+  const first = members.drain(2);
+  members.after(0.1);
+  members.cuts.clear();
+  const second = members.drain(2);
+  members.after(1);
+  assert.deepEqual([first, second], [["etcdserver: unhealthy cluster"], ["drained"]]);
+});
+
+test("a repeated drain that fails does not undo the first", () => {
+  const members = new Members(3);
+  members.drain(2);
+  members.after(1);
+  members.leader = 2;
+  members.cuts.add("02").add("12");
+  const results = members.drain(2);
+  assert.equal(members.after(1)[2], "drained");
+  assert.match(results.join(), /leader transfer took too long/);
 });
 
 test("a member does not withdraw just after a long partition has healed", () => {

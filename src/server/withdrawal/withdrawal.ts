@@ -5,10 +5,10 @@
  * Thread: main.
  */
 import type { PeerHealth } from "../../peer/index.js";
-import type { AlarmBoard, Logger } from "../../platform/base/index.js";
+import type { AlarmBoard, EntryBatch, Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { ErrTimeoutLeaderTransfer, ErrUnhealthy, type EtcdError } from "../../proto/errors/index.js";
-import { AlarmType } from "../../proto/index.js";
+import { AlarmType, RequestField } from "../../proto/index.js";
 import { memberIdText, quorumOf } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { LeaderTransfer } from "../cluster/leader-transfer.js";
@@ -16,7 +16,7 @@ import type { Ailment } from "../cluster/leadership-policy.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Barriers } from "../requests/barriers.js";
 import { hasWithdrawn, nextHealth, type Condition, type Health, type Observations } from "./health.js";
-import type { PeerStatus, PeerSurvey } from "./peer-survey.js";
+import type { PeerSurvey } from "./peer-survey.js";
 import { withdrawalPeriodMs, type Symptoms } from "./symptoms.js";
 
 /** Durations in periods. */
@@ -52,13 +52,19 @@ interface WithdrawalOptions {
   readonly stateChanged: () => void;
 }
 
+/** The drain requests that wait for the peers' responses, or for another leader. */
+interface PendingDrain {
+  readonly startMs: number;
+  readonly wasDrained: boolean;
+  readonly waiters: ((error: EtcdError | null) => void)[];
+}
+
 export class Withdrawal {
   readonly #options: WithdrawalOptions;
   readonly #periodMs: number;
   #health: Health = { state: "serving" };
   #isDrained = false;
-  /** The drain requests that wait for the peers' responses, or for another leader. */
-  #drain: { readonly startMs: number; readonly waiters: ((error: EtcdError | null) => void)[] } | null = null;
+  #drain: PendingDrain | null = null;
   /** When the current survey began, or Infinity if there is none. */
   #surveyMs = Infinity;
   #polledMs = -Infinity;
@@ -126,7 +132,7 @@ export class Withdrawal {
 
   /** Drains the member until `undrain` or a restart. Calls `done` once another member leads, or with an error. */
   drain(done: (error: EtcdError | null) => void): void {
-    this.#drain ??= { startMs: this.#options.nowMs(), waiters: [] };
+    this.#drain ??= { startMs: this.#options.nowMs(), wasDrained: this.#isDrained, waiters: [] };
     this.#drain.waiters.push(done);
   }
 
@@ -160,7 +166,7 @@ export class Withdrawal {
     if (isBehind || isLeaving || this.#mayPeersBeFull || condition.cutOffFor >= periods.suspicion) this.#poll();
     else if (this.#surveyMs !== Infinity) this.#endSurvey();
     this.#arePeersFull = this.#surveyMs !== Infinity && this.#hasFullPeerInEveryQuorum;
-    if (this.#drain !== null) this.#continueDrain(this.#drain.startMs, condition);
+    if (this.#drain !== null) this.#continueDrain(this.#drain, condition);
     this.#update(condition);
     if (raft.isLeader) this.#reportBlockingFollowers();
   }
@@ -182,10 +188,6 @@ export class Withdrawal {
 
   #isWithin(count: number, timeMs: number): boolean {
     return this.#options.nowMs() - timeMs < count * this.#periodMs;
-  }
-
-  #isWorking({ health, workingMs }: PeerStatus): boolean {
-    return (health === "healthy" || health === "slow") && this.#isWithin(1, workingMs);
   }
 
   #poll(): void {
@@ -237,17 +239,20 @@ export class Withdrawal {
     stateChanged();
   }
 
-  #continueDrain(startMs: number, condition: Condition): void {
+  /** Decides by the responses to all requests since the drain began, however long they took. */
+  #continueDrain({ startMs, wasDrained }: PendingDrain, condition: Condition): void {
     const { survey, raft } = this.#options;
     const { voters } = survey;
-    const working = voters.filter((peer) => this.#isWorking(peer) && peer.workingMs >= startMs);
+    const working = voters.filter(
+      ({ health, workingMs }) => (health === "healthy" || health === "slow") && workingMs >= startMs,
+    );
     this.#isDrained ||= working.length >= this.#quorum;
     this.#update(condition);
     if (this.#isDrained && !raft.isLeader) return this.#endDrain(null);
-    const possible = voters.filter(({ health }) => !["withdrawn", "stalled", "unreachable"].includes(health ?? ""));
+    const possible = voters.filter((peer) => peer.unavailableMs < startMs || working.includes(peer));
     if (possible.length >= this.#quorum && this.#isWithin(periods.drain, startMs)) return;
     this.#endDrain(this.#isDrained ? new ErrTimeoutLeaderTransfer() : new ErrUnhealthy());
-    this.#isDrained = false;
+    this.#isDrained = wasDrained;
   }
 
   #endDrain(error: EtcdError | null): void {
@@ -256,21 +261,27 @@ export class Withdrawal {
     for (const done of waiters) done(error);
   }
 
-  /** If this leader has committed nothing for some time, the followers that have no space for its entries. */
+  /** The full followers, unless they hold up only alarms. Those would block the next leader too, and do not block reads. */
   get blockingFollowers(): readonly bigint[] {
+    const full = this.#fullFollowers;
+    return full.length > 0 && this.#options.raft.node.uncommittedEntries().every(hasOnlyAlarms) ? [] : full;
+  }
+
+  /** If this leader has committed nothing for some time, the followers that have no space for its entries. */
+  get #fullFollowers(): readonly bigint[] {
     if (this.#isWithin(periods.blocked, this.#blockedMs)) return [];
     const { survey, raft } = this.#options;
     const behind = raft.node.progress().filter(({ match }) => match < raft.node.log.lastIndex);
     return behind.map(({ id }) => id).filter((id) => survey.statusOf(id).health === "full");
   }
 
-  /** Reports full followers that are too few to elect one of themselves. */
+  /** Reports full followers if another leader cannot be elected, or would not help. */
   #reportBlockingFollowers(): void {
     const { logger, nowMs } = this.#options;
-    const full = this.blockingFollowers;
+    const full = this.#fullFollowers;
     if (
       full.length === 0 ||
-      full.length >= this.#quorum ||
+      this.blockingFollowers.length >= this.#quorum ||
       this.#isWithin(periods.blockedReport, this.#blockedReportMs)
     )
       return;
@@ -280,5 +291,8 @@ export class Withdrawal {
     });
   }
 }
+
+const hasOnlyAlarms = (batch: EntryBatch): boolean =>
+  batch.types.every((_, i) => batch.dataOf(batch.firstIndex + i)[0] === RequestField.Alarm * 8 + 2);
 
 const reasonOf = (health: Health): string | null => (health.state === "serving" ? null : health.reason);

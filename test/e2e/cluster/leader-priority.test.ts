@@ -52,12 +52,8 @@ describe("--leader-priority", { concurrency: true }, () => {
     const [cluster, drained, second, last] = await start(t, [2, 1, 0]);
     await cluster.moveLeader(last);
     const id = BigInt(await drained.id()).toString(16);
-    await until(async () => {
-      const { code, stderr } = await runOwnEtcdctl([`--endpoints=127.0.0.1:${last.clientPort}`, "member", "drain", id]);
-      // A drain is refused while the peers, on a busy machine, take over a second to prove their health.
-      if (code !== 0) assert.match(stderr, /not a quorum/);
-      return code === 0;
-    }, "the member is drained");
+    const { code, stderr } = await runOwnEtcdctl([`--endpoints=127.0.0.1:${last.clientPort}`, "member", "drain", id]);
+    assert.equal(code, 0, stderr);
     await last.member!.kill();
     await last.relaunch().ready();
     const { length } = drained.member!.log;
