@@ -2,19 +2,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type LogFields } from "../platform/base/index.js";
+import { checkTable } from "../platform/base/table.test-support.js";
 import { Registry } from "../platform/metrics/index.js";
 import { PeerMetrics } from "./metrics.js";
 import { PeerStatus } from "./peer-status.js";
 
 class Harness {
   now = 0;
-  readonly lines: unknown[] = [];
+  readonly lines: string[] = [];
   readonly #registry = new Registry();
   readonly #metrics = new PeerMetrics(this.#registry);
 
   newStatus(): PeerStatus {
     const note = (level: string) => (message: string, fields?: LogFields) =>
-      void this.lines.push([level, message, fields]);
+      void this.lines.push(`${level}: ${message} ${JSON.stringify(fields)}`);
     const logger = { ...silentLogger, debug: note("debug"), info: note("info"), warn: note("warn") };
     return new PeerStatus({ localId: 10n, id: 11n, logger, metrics: this.#metrics, nowMs: () => this.now });
   }
@@ -29,26 +30,18 @@ class Harness {
   }
 }
 
-test("logs and counts only the changes of status", () => {
-  const harness = new Harness();
-  const status = harness.newStatus();
-  status.deactivate("dial", "stream Message", "refused");
-  assert.deepEqual([status.activeSince, ...harness.values], [null, null, null]);
-  for (harness.now of [0, 7]) status.activate();
-  assert.deepEqual([status.activeSince, ...harness.values], [0, "1", null]);
-  status.deactivate("write", "pipeline", "reset");
-  status.stop();
-  assert.deepEqual([status.activeSince, ...harness.values], [null, "0", "1"]);
-  assert.deepEqual(harness.lines, [
-    ["debug", "peer deactivated again", { "peer-id": "b", error: "failed to dial b on stream Message (refused)" }],
-    ["info", "peer became active", { "peer-id": "b" }],
-    [
-      "warn",
-      "peer became inactive (message send to peer failed)",
-      { "peer-id": "b", error: "failed to write b on pipeline (reset)" },
-    ],
-  ]);
-});
+test("logs and counts changes of status as in the table", () =>
+  checkTable("peer/peer-status", (input) => {
+    const harness = new Harness();
+    const status = harness.newStatus();
+    for (const event of input.split(" ")) {
+      harness.lines.length = 0;
+      if (event === "activate" || event === "stop") status[event]();
+      else status.deactivate(event, "pipeline", "reset");
+      harness.now++;
+    }
+    return [[status.activeSince, ...harness.values].map(String).join(" "), ...harness.lines].join("\n");
+  }));
 
 test("a stopped status stays inactive, and leaves the gauge to its replacement", () => {
   const harness = new Harness();

@@ -19,6 +19,7 @@ export const extendedFiles: readonly string[] = [
     "lease",
     "membership",
     "older-releases",
+    "tables",
     "watch",
   ]),
   ...inDirectory("test/fuzz", ["addresses", "json", "proto", "txn"]),
@@ -119,13 +120,16 @@ export const extendedFiles: readonly string[] = [
 ];
 
 /** Files that take minutes, and whose subject another file also covers. A tier runs them only with LONG=1. */
-export const longFiles: readonly string[] = inDirectory("test/e2e", [
-  "bench-endpoints-secure",
-  "bench-large-store",
-  "cluster/migration",
-  "library/package",
-  "tools/errors",
-]);
+export const longFiles: readonly string[] = [
+  "test/conformance/tables",
+  ...inDirectory("test/e2e", [
+    "bench-endpoints-secure",
+    "bench-large-store",
+    "cluster/migration",
+    "library/package",
+    "tools/errors",
+  ]),
+];
 
 /** The cluster and lifecycle tests, as directories or as paths without `.test.ts`. */
 export const bundledNodeFiles: readonly string[] = inDirectory("test/e2e", [

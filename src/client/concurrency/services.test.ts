@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { bytesOfWord, checkTable, wordOf } from "../../platform/base/table.test-support.js";
 import {
   ErrContextCanceled,
   ErrElectionNoLeader,
@@ -316,6 +317,30 @@ for (const [title, call] of Object.entries(calls)) {
     }
   });
 }
+
+test("campaigns without a rival have the results in the table", async () => {
+  const store = new Store();
+  await checkTable("client/concurrency/election", async (input) => {
+    const [election, lease, value] = input.split(" ");
+    const request = { name: bytesOfWord(election), lease: BigInt(lease!), value: bytesOfWord(value) };
+    const { header, leader: won } = await campaign(store, request);
+    const kv = store.kvs.get(text(won!.key))!;
+    assert.deepEqual([won!.name, won!.lease], [request.name, kv.lease]);
+    return `${header!.revision} | ${wordOf(kv.key)} ${won!.rev} | ${wordOf(kv.value)} ${kv.lease} ${kv.modRevision}`;
+  });
+  assert.deepEqual(store.grants, [60]);
+});
+
+test("a campaign that fails at once, or while it waits, keeps an existing key", async () => {
+  for (const failing of [1, 2]) {
+    const store = storeWith("a/1", "a/7");
+    store.beforeTxn = (count) => {
+      if (count === failing) throw new ErrNoSpace();
+    };
+    await assert.rejects(calls.Campaign(store, ""), ErrNoSpace);
+    assert.deepEqual(store.keys, ["a/1", "a/7"]);
+  }
+});
 
 test("a canceled campaign keeps the leader's key, which a retry may hold", async () => {
   for (const store of [storeWith(), storeWith("a/7")]) {

@@ -1,7 +1,8 @@
 /** Tests which cluster version a leader chooses (etcd's version monitor), with a fake Raft log and fake peers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { silentLogger } from "../../platform/base/index.js";
+import { silentLogger, type LogFields } from "../../platform/base/index.js";
+import { checkTable, columnsOf } from "../../platform/base/table.test-support.js";
 import type { Member } from "../../state/membership/index.js";
 import { decodeClusterVersionSetRequest, decodeDowngradeInfoSetRequest } from "../../proto/index.js";
 import type { Barriers } from "../requests/barriers.js";
@@ -15,18 +16,19 @@ interface Case {
   readonly others: readonly (string | null)[];
   /** The target version, if a downgrade is enabled. */
   readonly target?: string;
+  readonly enabled?: boolean;
   readonly isLeaderInDoubt?: boolean;
 }
 
 /** Returns what the first check proposes: a cluster version, the end of a downgrade, or nothing. */
 function firstProposal(
-  { cluster, others, target, isLeaderInDoubt = false }: Case,
+  { cluster, others, target, enabled = target !== undefined, isLeaderInDoubt = false }: Case,
   logger = silentLogger,
 ): string | null {
   const members = others.map((_, i): Member => {
     return { id: BigInt(i + 2), name: "m", peerURLs: [], clientURLs: [], isLearner: false };
   });
-  const downgrade = { enabled: target !== undefined, targetVersion: target ?? "" };
+  const downgrade = { enabled, targetVersion: target ?? "" };
   let proposed: string | null = null;
   const versions = new ClusterVersions({
     localId: 1n,
@@ -53,21 +55,22 @@ function firstProposal(
   return proposed;
 }
 
-test("the cluster version is that of the oldest member", () => {
-  assert.equal(firstProposal({ cluster: null, others: [] }), "3.7.0");
-  assert.equal(firstProposal({ cluster: null, others: ["3.7.5", "3.6.4"] }), "3.6.0");
-  assert.equal(
-    firstProposal({ cluster: null, others: ["3.7.5", null] }),
-    "3.0.0",
-    "the lowest version while a member is unreachable",
-  );
-  assert.equal(firstProposal({ cluster: "3.0.0", others: ["3.7.5", "3.7.2"] }), "3.7.0");
-  assert.equal(
-    firstProposal({ cluster: "3.6.0", others: ["3.7.5", null] }),
-    null,
-    "an unknown version changes nothing",
-  );
-  assert.equal(firstProposal({ cluster: "3.7.0", others: ["3.6.4"] }), null, "never drops without a downgrade");
+test("chooses the cluster version as in the table", () =>
+  checkTable("server/cluster/cluster-versions", (input) => {
+    const [[current] = [], peers = [], [target] = []] = columnsOf(input);
+    const errors: unknown[] = [];
+    const error = (message: string, fields?: LogFields): void => {
+      assert.equal(message, "Failed to monitor cluster version");
+      errors.push(fields?.["error"]);
+    };
+    const others = peers.map((peer) => (peer === "unreachable" ? null : peer));
+    const given = { cluster: current === "none" ? null : current!, others, ...(target !== undefined && { target }) };
+    const proposed = firstProposal(given, { ...silentLogger, error });
+    return [proposed ?? [], errors].flat().join() || "unchanged";
+  }));
+
+test("the target of a downgrade that is not enabled has no effect", () => {
+  assert.equal(firstProposal({ cluster: "3.6.0", others: [], target: "3.6.0", enabled: false }), "3.7.0");
 });
 
 test("a downgrade lowers the cluster version by one minor version, and ends when all members run it", () => {
@@ -85,27 +88,4 @@ test("a member that does not respond keeps a downgrade from lowering the cluster
 test("a leader that may have been replaced during a pause decides nothing", () => {
   assert.equal(firstProposal({ cluster: null, others: [null], isLeaderInDoubt: true }), null);
   assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.0"], target: "3.7.0", isLeaderInDoubt: true }), null);
-});
-
-test("the cluster version does not rise to another major version", () => {
-  assert.equal(firstProposal({ cluster: "2.3.0", others: ["3.7.5"] }), null);
-  assert.equal(firstProposal({ cluster: "3.6.0", others: ["4.0.0"] }), "3.7.0");
-  assert.equal(firstProposal({ cluster: "3.6.0", others: ["2.9.0"] }), null);
-});
-
-test("a downgrade whose target does not parse is ignored", () => {
-  assert.equal(firstProposal({ cluster: "3.6.0", others: ["3.7.5"], target: "3.6" }), "3.7.0");
-});
-
-test("logs an error if the target is not one minor version below both the cluster and its oldest member", () => {
-  for (const invalid of [
-    { cluster: "3.7.0", others: ["3.7.5"], target: "3.5.0" },
-    { cluster: "3.7.0", others: ["3.7.5"], target: "2.6.0" },
-    { cluster: "3.7.0", others: ["3.6.4"], target: "3.6.0" },
-    { cluster: "3.5.0", others: ["3.7.5"], target: "3.6.0" },
-  ]) {
-    const errors: unknown[] = [];
-    assert.equal(firstProposal(invalid, { ...silentLogger, error: (...line) => void errors.push(line) }), null);
-    assert.deepEqual(errors, [["Failed to monitor cluster version", { error: "invalid downgrade target" }]]);
-  }
 });

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
+import { checkTable, columnsOf } from "../../platform/base/table.test-support.js";
 import { parseConfChangeContext, successorIdOf, type Member } from "../../state/membership/index.js";
 import type { MemberProgress } from "../../raft/index.js";
 import type { Barriers } from "../requests/barriers.js";
@@ -102,26 +103,6 @@ test("members that never started do not count toward the quorum", () => {
   assert.deepEqual(harness.results, [notEnough, notEnough]);
 });
 
-test("a removal must leave a working quorum; unreachable members and learners may always be removed", () => {
-  const harness = new Harness([...three, member(4n, { isLearner: true })]);
-  harness.peers.active.set(2n, harness.now - 6000);
-  harness.subject.remove(2n, harness.recordResult);
-  assert.deepEqual(harness.results, ["unhealthy cluster"]);
-  harness.subject.remove(3n, harness.recordResult);
-  harness.subject.remove(4n, harness.recordResult);
-  assert.deepEqual(
-    harness.proposed.map(({ change }) => change.nodeId),
-    [3n, 4n],
-  );
-});
-
-test("never removes the last voter, even without strict checks, because no member could apply that", () => {
-  const harness = new Harness([member(1n), member(4n, { isLearner: true })]);
-  harness.strict = false;
-  harness.subject.remove(1n, harness.recordResult);
-  assert.deepEqual(harness.results, [notEnough]);
-});
-
 test("rejects invalid peer URLs in an update, because they would crash etcd members", () => {
   const harness = new Harness(three);
   for (const urls of [[], ["http://a:1/"], ["nonsense"]]) harness.subject.update(2n, urls, harness.recordResult);
@@ -217,23 +198,24 @@ test("adding a learner needs the healthy voters of an enlarged cluster, but not 
   assert.equal(outcomeOf([member(1n), member(2n, { name: "" })], { 2: 5001 }, add(true)), "ok");
 });
 
-test("a removal counts the healthy voters that remain", () => {
-  const unhealthy = "unhealthy cluster";
-  assert.equal(outcomeOf(three, { 2: 6000 }, remove(1n)), unhealthy, "the local member");
-  assert.equal(outcomeOf(three, { 2: 6000, 3: 6000 }, remove(1n)), "ok");
-  assert.equal(outcomeOf(three, {}, remove(9n)), "ok", "an unknown ID is rejected only when it is applied");
-  assert.equal(outcomeOf(three, { 2: 6000, 3: 1000 }, remove(3n)), "ok", "a recently connected target");
-  assert.equal(outcomeOf(three, { 2: 6000, 3: 1000 }, remove(2n)), unhealthy);
-  assert.equal(outcomeOf(three, { 3: 1000 }, remove(3n)), unhealthy);
-  for (const id of [1n, 2n]) assert.equal(outcomeOf(three.slice(0, 2), { 2: 6000 }, remove(id)), "ok");
-});
-
-test("without strict checks, any of several voters may be removed", () => {
-  const harness = new Harness([member(1n), member(2n, { name: "" })]);
-  harness.strict = false;
-  harness.subject.remove(1n, harness.recordResult);
-  assert.deepEqual([harness.results, harness.proposed.length], [[], 1]);
-});
+test("checks removals as in the table", () =>
+  checkTable("server/cluster/removal", (input) => {
+    const [states = [], [id, mode] = [], [oldId, newId] = []] = columnsOf(input);
+    const members = states.map((state, i) =>
+      member(BigInt(i + 1), {
+        isLearner: state.endsWith("learner"),
+        ...(/unstarted|nameless/.test(state) && { name: "" }),
+        ...(Number(oldId) === i + 1 && { replacedBy: BigInt(newId!) }),
+      }),
+    );
+    const harness = new Harness(members);
+    harness.strict = mode !== "lax";
+    for (const [i, state] of states.entries())
+      if (i > 0 && /up|recent|nameless/.test(state))
+        harness.peers.active.set(BigInt(i + 1), harness.now - (state === "recent" ? 5000 : 5001));
+    remove(BigInt(id!))(harness);
+    return [...harness.results, ...harness.proposed.map(() => "proposed")].join();
+  }));
 
 const tooMany = "too many learner members in cluster";
 const replica = member(4n, { isLearner: true });

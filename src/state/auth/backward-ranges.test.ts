@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import { checkTable } from "../../platform/base/table.test-support.js";
 import { BackwardRanges } from "./backward-ranges.js";
+import { Access, Rights } from "./rights.js";
+import { allowedRanges, grantsOf } from "./tables.test-support.js";
 
 test("allows the same backward ranges as etcd's interval tree", () => {
   // Hash of the results of etcd's adt package for the same queries.
@@ -28,3 +31,9 @@ test("allows the same backward ranges as etcd's interval tree", () => {
   }
   assert.equal(hash.digest("hex"), expected);
 });
+
+test("allows the backward ranges in the table", () =>
+  checkTable("state/auth/backward-ranges", (input) => {
+    const rights = new Rights(false, grantsOf(input));
+    return allowedRanges((key, end) => rights.allows(Access.Read, Buffer.from(key + end), 0, 1, 1, 2));
+  }));

@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ErrMemberNotEnoughStarted } from "../../proto/errors/index.js";
+import { checkTable, columnsOf } from "../../platform/base/table.test-support.js";
 import {
   applyConfChange,
   clusterIdOf,
@@ -87,15 +87,30 @@ test("applies simple configuration changes to a ConfState", () => {
   assert.deepEqual(state.voters, [3n]);
 });
 
-test("rejects removal of the last voter", () => {
-  const member = (id: bigint, isLearner: boolean): [bigint, Member] => [
-    id,
-    { id, name: "m", peerURLs: [], clientURLs: [], isLearner },
-  ];
-  const membership = { members: new Map([member(1n, false), member(2n, true)]), removed: new Set<bigint>() };
-  const removal = (nodeId: bigint) => ({ id: 1n, type: ConfChangeType.RemoveNode, nodeId, context: null });
-  assert.equal(validateConfChange(membership, removal(1n), 1), ErrMemberNotEnoughStarted);
-  assert.equal(validateConfChange(membership, removal(2n), 1), null);
-  membership.members.set(...member(3n, false));
-  assert.equal(validateConfChange(membership, removal(1n), 1), null);
-});
+test("validates membership changes as in the table", () =>
+  checkTable("state/membership/rules", (input) => {
+    const [kinds = [], [limit] = [], [type, nodeId, ...words] = []] = columnsOf(input);
+    const member = (id: bigint, peerURLs: string[], isLearner: boolean): Member => ({
+      id,
+      name: "",
+      peerURLs,
+      clientURLs: [],
+      isLearner,
+    });
+    const members = kinds.map((kind, i) => member(BigInt(i + 1), [`url${i + 1}`, `url${i + 1}b`], kind === "learner"));
+    const membership = { members: new Map(members.map((each) => [each.id, each])), removed: new Set([8n]) };
+    // The ID in the context has no effect.
+    const described = member(
+      77n,
+      words.filter((word) => !word.startsWith("is")),
+      words.includes("isLearner"),
+    );
+    const context = words.length === 0 ? null : { member: described, isPromote: words.includes("isPromote") };
+    const change = {
+      id: 1n,
+      type: ConfChangeType[type as keyof typeof ConfChangeType],
+      nodeId: BigInt(nodeId!),
+      context,
+    };
+    return validateConfChange(membership, change, Number(limit))?.message.replace("etcdserver: ", "") ?? "ok";
+  }));

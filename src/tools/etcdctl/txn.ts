@@ -53,7 +53,7 @@ const results: Readonly<Record<string, number>> = {
 };
 
 /** Parses one compare, such as `mod("key") > "0"`. */
-function parseCompare(line: string): CompareInit {
+export function parseCompare(line: string): CompareInit {
   const open = line.indexOf("(");
   if (open === -1) throw invalid(`malformed comparison: ${line}`);
   const target = line.slice(0, open);
