@@ -11,54 +11,52 @@ interface PeerStatusOptions {
   readonly nowMs: () => number;
 }
 
+type State = { readonly kind: "active"; readonly sinceMs: number } | { readonly kind: "inactive" | "stopped" };
+
 export class PeerStatus {
   readonly #options: PeerStatusOptions;
-  readonly #labels: { readonly Local: string; readonly Remote: string };
-  #activeSince: number | null = null;
-  /** Whether the peer was removed. A request that succeeds afterwards must not raise the gauge again. */
-  #isStopped = false;
+  readonly #peerId: string;
+  #state: State = { kind: "inactive" };
 
   constructor(options: PeerStatusOptions) {
     this.#options = options;
-    this.#labels = { Local: memberIdText(options.localId), Remote: memberIdText(options.id) };
+    this.#peerId = memberIdText(options.id);
   }
 
   /** The time at which the peer became active, or null if it is inactive. */
   get activeSince(): number | null {
-    return this.#activeSince;
+    return this.#state.kind === "active" ? this.#state.sinceMs : null;
   }
 
   activate(): void {
-    if (this.#activeSince !== null || this.#isStopped) return;
-    const { logger, metrics, nowMs } = this.#options;
-    this.#activeSince = nowMs();
-    // The gauge is not set, because the status that replaces this one shares the series.
-    metrics.active.with(this.#labels).inc();
-    logger.info("peer became active", { "peer-id": this.#labels.Remote });
+    if (this.#state.kind !== "inactive") return;
+    this.#enter({ kind: "active", sinceMs: this.#options.nowMs() });
+    this.#options.logger.info("peer became active", { "peer-id": this.#peerId });
   }
 
   /** Marks the peer inactive because `action` failed on `source`, for example "write" on "pipeline". */
   deactivate(action: string, source: string, reason: string): void {
     const { logger } = this.#options;
-    const peer = this.#labels.Remote;
-    const fields = { "peer-id": peer, error: `failed to ${action} ${peer} on ${source} (${reason})` };
-    if (this.#endActivePeriod()) logger.warn("peer became inactive (message send to peer failed)", fields);
-    else logger.debug("peer deactivated again", fields);
+    const fields = { "peer-id": this.#peerId, error: `failed to ${action} ${this.#peerId} on ${source} (${reason})` };
+    if (this.#state.kind !== "active") return logger.debug("peer deactivated again", fields);
+    this.#enter({ kind: "inactive" });
+    logger.warn("peer became inactive (message send to peer failed)", fields);
   }
 
   /** Called when the peer is removed. */
   stop(): void {
-    this.#isStopped = true;
-    this.#endActivePeriod();
+    this.#enter({ kind: "stopped" });
   }
 
-  /** Returns whether the peer was active. */
-  #endActivePeriod(): boolean {
-    if (this.#activeSince === null) return false;
-    const { active, disconnected } = this.#options.metrics;
-    this.#activeSince = null;
-    active.with(this.#labels).dec();
-    disconnected.with(this.#labels).inc();
-    return true;
+  /** Changes the state. The gauge is adjusted and never set, because a replacement of this object shares its series. */
+  #enter(next: State): void {
+    const { localId, metrics } = this.#options;
+    const labels = { Local: memberIdText(localId), Remote: this.#peerId };
+    if (this.#state.kind === "active") {
+      metrics.active.with(labels).dec();
+      metrics.disconnected.with(labels).inc();
+    }
+    if (next.kind === "active") metrics.active.with(labels).inc();
+    this.#state = next;
   }
 }

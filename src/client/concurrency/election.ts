@@ -38,30 +38,28 @@ interface Announcement {
   readonly kv: KeyValue;
 }
 
-/** Resolves when the caller is the leader. */
+/** Resolves when the caller is the leader. A repeated campaign keeps its place in the queue, with the new value. */
 export async function campaign(client: ConcurrencyClient, request: CampaignRequest): Promise<CampaignResponseInit> {
   const { name, value } = request;
   const lease = await resolveLease(client, request.lease);
   const key = contenderKey(name, lease);
   const joined = await client.txn(createIfAbsent({ key, value, lease }));
   const rev = createRevisionOf(joined);
+  const candidate = { name, key, rev, lease };
   const contender = new Contender(client, contendersOf(name), key, rev);
-  const earlier = rangesOf(joined)[0]?.kvs[0];
-  if (earlier !== undefined && Buffer.compare(earlier.value, value) !== 0) {
-    const { succeeded } = await client.txn(putIfCreatedAt(rev, { key, value, lease })).catch(async (error: unknown) => {
-      await contender.abandon();
-      throw error;
-    });
-    if (!succeeded) throw new ErrElectionNotLeader();
-  }
+  const existing = rangesOf(joined)[0]?.kvs[0];
+  let isOutdated = existing !== undefined && Buffer.compare(existing.value, value) !== 0;
   try {
+    if (isOutdated) await proclaim(client, { leader: candidate, value });
+    isOutdated = false;
     await contender.untilFirst(ErrElectionSessionExpired);
+    return { header: joined.header, leader: candidate };
   } catch (error) {
-    // After any other failure, the candidate keeps its place for a repeated call.
-    if (client.isCanceled) await contender.abandon();
+    // The key keeps its place for a retry, unless it could win without a caller or with an outdated value.
+    const isLost = error instanceof ErrElectionNotLeader || error instanceof ErrElectionSessionExpired;
+    if (!isLost && (client.isCanceled || isOutdated)) await contender.abandon();
     throw error;
   }
-  return { header: joined.header, leader: { name, key, rev, lease } };
 }
 
 /** Updates the leader's value. */

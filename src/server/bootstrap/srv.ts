@@ -1,6 +1,6 @@
-/** Implements --discovery-srv: finds the members of a new cluster in DNS SRV records (etcd's client/pkg/srv). */
-import type { Logger } from "../../platform/base/index.js";
+/** Implements --discovery-srv: finds the members of a new cluster in DNS SRV records. */
 import { isNoSuchRecord, lookupSrv } from "../../client/index.js";
+import { canonicalHost, joinHostPort, type EtcdUrl, type HostPort, type Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { BootstrapError } from "./bootstrap.js";
 import type { StartupResolver } from "./peer-url-match.js";
@@ -12,70 +12,116 @@ interface SrvDiscovery {
   readonly srv?: (name: string) => Promise<readonly { readonly name: string; readonly port: number }[]>;
 }
 
-/** One of the two services that etcd queries. */
 interface Service {
-  readonly scheme: "https" | "http";
-  readonly service: string;
+  readonly name: string;
+  readonly scheme: "http" | "https";
+}
+
+type Resolved<T> = T & { readonly addresses: readonly string[] };
+
+/** The DNS data of one service. */
+interface Lookup {
+  readonly service: Service;
+  /** The targets that have an address, in the order of their records. */
+  readonly targets: readonly Resolved<HostPort>[];
+  /** The failure to look up the service, or else the last target that has no address. */
+  readonly error: string | undefined;
+}
+
+/** The part of the cluster that one service lists. */
+interface Listing {
+  readonly service: Service;
+  /** Entries of the form `name=url`. */
+  readonly members: readonly string[];
+  /** The reason why there are no members. */
+  readonly error?: string | undefined;
 }
 
 /**
  * Returns the members in the format of --initial-cluster. This member keeps its own name, and its peers are numbered.
  */
 export async function clusterFromDns(discovery: SrvDiscovery): Promise<string> {
-  const { config, logger, names } = discovery;
+  const { config, names } = discovery;
   const suffix = config.discoverySrvName === "" ? "" : `-${config.discoverySrvName}`;
-  const found: string[] = [];
-  const errors: string[] = [];
-  for (const [scheme, service] of [
-    ["https", `etcd-server-ssl${suffix}`],
-    ["http", `etcd-server${suffix}`],
-  ] as const) {
-    const logFields = { "service-scheme": scheme, "service-name": service, "discovery-srv": config.discoverySrv };
-    const members = await names.retry((failures) => membersOf(discovery, { scheme, service }, failures));
-    if (members instanceof Error) {
-      errors.push(`error querying DNS SRV records for _${service} ${members.message}`);
-      logger.info(`get cluster for ${service} SRV`, { ...logFields, "found-cluster": [], error: members.message });
-    } else {
-      found.push(...members);
-      logger.info(`get cluster for ${service} SRV`, { ...logFields, "found-cluster": members });
-    }
-  }
-  if (found.length === 0) throw new BootstrapError(errors.join("; "));
-  for (const node of found) logger.info("got bootstrap from DNS for etcd-server", { node });
-  if (found.some((member) => member.startsWith(`${config.name}=`))) return found.join();
+  const [ownUrls, ...lookups] = await names.retry((failures) =>
+    Promise.all([
+      resolveOwnUrls(discovery, failures),
+      lookUp(discovery, { name: `etcd-server-ssl${suffix}`, scheme: "https" }, failures),
+      lookUp(discovery, { name: `etcd-server${suffix}`, scheme: "http" }, failures),
+    ]),
+  );
+  const listings = lookups.map((lookup) => listingOf(lookup, config.name, ownUrls));
+  logListings(discovery, listings);
+
+  const members = listings.flatMap((listing) => listing.members);
+  if (members.some((member) => member.startsWith(`${config.name}=`))) return members.join();
+  const errors = listings
+    .filter(({ error }) => error !== undefined)
+    .map(({ service, error }) => `error querying DNS SRV records for _${service.name} ${error}`);
+  if (members.length === 0 && errors.length > 0) throw new BootstrapError(errors.join("; "));
   throw new BootstrapError(`cannot find local etcd member ${JSON.stringify(config.name)} in SRV records`);
 }
 
-/**
- * Returns the members that one SRV service lists, and adds retryable errors to `failures`. As in etcd, a target that
- * never resolves is omitted.
- */
-async function membersOf(
-  { config, names, srv = lookupSrv }: SrvDiscovery,
-  { scheme, service }: Service,
-  failures: Error[],
-): Promise<readonly string[] | Error> {
-  const records = await srv(`_${service}._tcp.${config.discoverySrv}`).catch((error: Error) => error);
+function resolveOwnUrls({ config, names }: SrvDiscovery, failures: Error[]): Promise<Resolved<EtcdUrl>[]> {
+  const urls = config.initialAdvertisePeerUrls.filter(({ scheme }) => scheme.startsWith("http"));
+  return Promise.all(
+    urls.map(async (url) => ({ ...url, addresses: await names.addressesOf(canonicalHost(url.hostname), failures) })),
+  );
+}
+
+/** Looks up a service and its targets. Adds the errors that are worth a retry to `failures`. */
+async function lookUp(discovery: SrvDiscovery, service: Service, failures: Error[]): Promise<Lookup> {
+  const { config, names, srv = lookupSrv } = discovery;
+  const records = await srv(`_${service.name}._tcp.${config.discoverySrv}`).catch((error: Error) => error);
   if (records instanceof Error) {
+    // Most clusters have only one of the two services.
     if (!isNoSuchRecord(records)) failures.push(records);
-    return records;
+    return { service, targets: [], error: records.message };
   }
-  const ownSchemes = new Map<string, string>();
-  for (const { hostname, port, scheme: used } of config.initialAdvertisePeerUrls)
-    for (const address of await names.addressesOf(hostname, failures)) ownSchemes.set(`${address}:${port}`, used);
+  const targets = await Promise.all(
+    records.map(async ({ name, port }) => {
+      const host = name.replace(/\.$/, "");
+      const errors: Error[] = [];
+      return { host, port, addresses: await names.addressesOf(host, errors), errors };
+    }),
+  );
+  const errors = targets.flatMap((target) => target.errors);
+  failures.push(...errors);
+  return { service, targets: targets.filter(({ addresses }) => addresses.length > 0), error: errors.at(-1)?.message };
+}
+
+/** Names the targets. Each service numbers its peers from 0, so URLs with the same number form one member. */
+function listingOf(
+  { service, targets, error }: Lookup,
+  ownName: string,
+  ownUrls: readonly Resolved<EtcdUrl>[],
+): Listing {
   const members: string[] = [];
-  let mismatch: Error | undefined;
-  let peerCount = 0;
-  for (const { name: target, port } of records) {
-    const host = target.replace(/\.$/, "");
-    const url = `${scheme}://${host}:${port}`;
-    const addresses = await names.addressesOf(host, failures);
-    const used = addresses.map((address) => ownSchemes.get(`${address}:${port}`)).find((own) => own !== undefined);
-    if (used !== undefined && used !== scheme)
-      mismatch = new Error(
-        `bootstrap at ${url} from DNS for ${service} has scheme mismatch with expected peer ${used}`,
-      );
-    else if (addresses.length > 0) members.push(`${used === undefined ? peerCount++ : config.name}=${url}`);
+  let peers = 0;
+  let mismatch: string | undefined;
+  for (const target of targets) {
+    const url = `${service.scheme}://${joinHostPort(target)}`;
+    const own = ownUrls.findLast(
+      ({ port, addresses }) => port === target.port && addresses.some((address) => target.addresses.includes(address)),
+    );
+    if (own === undefined) members.push(`${peers++}=${url}`);
+    else if (own.scheme === service.scheme) members.push(`${ownName}=${url}`);
+    else
+      mismatch = `bootstrap at ${url} from DNS for ${service.name} has scheme mismatch with expected peer ${own.text}`;
   }
-  return members.length > 0 ? members : (mismatch ?? failures.at(-1) ?? members);
+  return members.length > 0 ? { service, members } : { service, members, error: mismatch ?? error };
+}
+
+function logListings({ config, logger }: SrvDiscovery, listings: readonly Listing[]): void {
+  for (const { service, members, error } of listings) {
+    logger.info(`get cluster for ${service.name} SRV`, {
+      "service-scheme": service.scheme,
+      "service-name": service.name,
+      "discovery-srv": config.discoverySrv,
+      "found-cluster": members,
+      ...(error !== undefined && { error }),
+    });
+  }
+  for (const node of listings.flatMap(({ members }) => members))
+    logger.info("got bootstrap from DNS for etcd-server", { node });
 }

@@ -23,8 +23,8 @@ import type { ClusterView } from "./cluster-view.js";
 
 /** Interval between version checks (etcd's monitorVersionInterval). */
 const intervalMs = 4000;
-/** The version to use when the cluster has none yet and some member's version is unknown. */
-const lowest: Version = { major: 3, minor: 0, patch: 0 };
+/** The version of a new cluster until the versions of all members are known. */
+const provisionalVersion: Version = { major: 3, minor: 0, patch: 0 };
 
 interface ClusterVersionsOptions {
   readonly localId: bigint;
@@ -163,14 +163,16 @@ export class ClusterVersions {
 }
 
 /** Returns the cluster version to propose, or null to keep the current one. Leaders that run etcd decide the same. */
-function nextVersion({ version, downgrade }: ClusterView, versions: Versions): Version | "invalid downgrade" | null {
+function nextVersion(view: ClusterView, versions: Versions): Version | "invalid downgrade" | null {
   const oldest = versions?.toSorted(compareMajorMinor)[0];
-  if (version === null) return oldest ?? lowest;
+  if (view.version === null) return oldest ?? provisionalVersion;
   if (oldest === undefined) return null;
-  const current = parseVersion(version)!;
-  const target = downgrade.enabled ? parseVersion(downgrade.targetVersion) : undefined;
+
+  const current = parseVersion(view.version)!;
+  const target = view.downgrade.enabled ? parseVersion(view.downgrade.targetVersion) : undefined;
   if (target === undefined) return oldest.major === current.major && oldest.minor > current.minor ? oldest : null;
-  const isTarget = (other: Version): boolean => compareMajorMinor(other, target) === 0;
+
+  const isTarget = (version: Version): boolean => compareMajorMinor(version, target) === 0;
   if (isTarget(current)) return null;
   return [current, oldest].map(downgradeTargetOf).every(isTarget) ? target : "invalid downgrade";
 }

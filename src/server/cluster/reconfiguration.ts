@@ -258,24 +258,21 @@ export class Reconfiguration {
     return isSingle || this.#countHealthy(voters) >= quorum ? null : new ErrUnhealthy();
   }
 
+  /** The remaining voters must have a quorum. An unknown ID is rejected when the change is applied. */
   #validateRemove(id: bigint): EtcdError | null {
     const { localId, network, strict, view } = this.#options;
-    // It is too late to abandon the replacement, and `view.voters` may be two sets.
-    if (
-      view.replacement !== null &&
-      view.replacement.stage !== "catchingUp" &&
-      view.members.get(id)?.isLearner === false
-    )
-      return new ErrReplacementInProgress();
+    if (view.members.get(id)?.isLearner === true) return null;
+    const isVoter = view.members.has(id);
+    const isHandingOver = view.replacement?.stage === "joint" || view.replacement?.stage === "demoted";
+    if (isVoter && isHandingOver) return new ErrReplacementInProgress();
+
     const remaining = view.voters.filter((voter) => voter.id !== id);
-    // Even without strict checks, because an etcd member panics when it applies the removal of the last voter.
-    if (remaining.length === 0 && view.voters.length === 1) return new ErrMemberNotEnoughStarted();
-    if (!strict || view.members.get(id)?.isLearner === true) return null;
+    if (!strict) return isVoter && remaining.length === 0 ? new ErrMemberNotEnoughStarted() : null;
     const quorum = quorumOf(remaining.length);
     if (countStarted(remaining) < quorum) return new ErrMemberNotEnoughStarted();
-    // Removing a dead member cannot cost the quorum, and is how an operator repairs the cluster.
-    const isDead = id !== localId && network.activeSince(id) === null;
-    return isDead || this.#countHealthy(remaining) >= quorum ? null : new ErrUnhealthy();
+    // Removing a disconnected voter cannot make the cluster less available.
+    const losesVote = isVoter && (id === localId || network.activeSince(id) !== null);
+    return losesVote && this.#countHealthy(remaining) < quorum ? new ErrUnhealthy() : null;
   }
 
   #validatePromote(id: bigint): EtcdError | null {

@@ -6,9 +6,8 @@
  * Thread: apply. Invariant: a method's writes and result depend only on the store and the request. Each mutating method
  * returns the error class if it rejects the request, or null.
  */
-import { isOpenEnd, type Logger } from "../../platform/base/index.js";
+import { copyOf, isOpenEnd, type LogFields, type Logger } from "../../platform/base/index.js";
 import {
-  type EtcdErrorClass,
   ErrInvalidAuthManagement,
   ErrNameTooLong,
   ErrPasswordForNoPasswordUser,
@@ -23,6 +22,7 @@ import {
   ErrUserAlreadyExists,
   ErrUserEmpty,
   ErrUserNotFound,
+  type EtcdErrorClass,
 } from "../../proto/errors/index.js";
 import {
   type AuthRoleGrantPermissionRequest,
@@ -62,16 +62,16 @@ const enabledKey = encoder.encode("authEnabled");
 const revisionKey = encoder.encode("authRevision");
 /** Auth revision of a new store. */
 const firstRevision = 1;
-const narrowingWarnings = {
-  ignored: "narrowing a permission had no effect; revoke the range, then grant it",
-  applied: "narrowing a permission may have no effect on other members; revoke the range, then grant it",
-} as const;
-const ambiguousGrantError = "members may now disagree on a permission, and diverge; revoke the range, then grant it";
 
 /** A user, with the names of its roles as strings. */
 interface User extends Omit<StoredUser, "roles"> {
   readonly roles: readonly string[];
 }
+
+/** The new value of one record. Null deletes it. */
+type Edit =
+  | { readonly name: string; readonly user: User | null }
+  | { readonly name: string; readonly role: Role | null };
 
 export interface AuthObserver {
   rightsChanged(change: RightsChange): void;
@@ -86,9 +86,14 @@ const rootPermission: Permission = {
   rangeEnd: Uint8Array.of(0),
 };
 
-function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
-}
+const permissionNames = new Map<number, string>(Object.entries(PermissionType).map(([name, type]) => [type, name]));
+
+/** Log messages for a grant that may not have withdrawn the access that it was meant to; see grants.ts. */
+const narrowingMessages = {
+  ambiguous: "members may now disagree on a permission, and diverge; revoke the range, then grant it",
+  applied: "narrowing a permission may have no effect on other members; revoke the range, then grant it",
+  ignored: "narrowing a permission had no effect; revoke the range, then grant it",
+};
 
 /** Returns whether a user or role name is too long to be stored. */
 export function isNameTooLong(name: string): boolean {
@@ -98,6 +103,26 @@ export function isNameTooLong(name: string): boolean {
 function readUser(bytes: Uint8Array): User {
   const stored = decodeUser(bytes);
   return { ...stored, roles: stored.roles.map(nameFromBytes) };
+}
+
+/** Returns the user with a password hash that is given in padded Base64, or undefined if that is malformed. */
+function withPassword(user: Omit<User, "password">, hash: string): User | undefined {
+  if (user.options?.noPassword === true) return { ...user, password: new Uint8Array(0) };
+  const base64 = hash.replace(/[\r\n]+/g, "");
+  const isValid = base64.length % 4 === 0 && !/[^A-Za-z0-9+/]/.test(base64.replace(/==?$/, ""));
+  return isValid ? { ...user, password: copyOf(Buffer.from(base64, "base64")) } : undefined;
+}
+
+function withoutRole(user: User, role: string): User {
+  return { ...user, roles: user.roles.filter((name) => name !== role) };
+}
+
+function userFields(name: string, { roles }: User): LogFields {
+  return { "user-name": name, "user-roles": roles };
+}
+
+function rangeFields({ key, rangeEnd }: Pick<Permission, "key" | "rangeEnd">): LogFields {
+  return { key: Buffer.from(key).toString(), "range-end": Buffer.from(rangeEnd).toString() };
 }
 
 /** Sorts by bytes, as Go sorts strings. */
@@ -235,6 +260,7 @@ export class AuthStore {
     const root = this.#users.get(rootName);
     if (root === undefined) return ErrRootUserNotExist;
     if (!root.roles.includes(rootName)) return ErrRootRoleNotExist;
+    // Unlike every other change, this one keeps the revision.
     this.#setEnabled(true);
     this.#logger.info("enabled authentication");
     return null;
@@ -243,109 +269,81 @@ export class AuthStore {
   disable(): null {
     if (!this.#isEnabled) return null;
     this.#setEnabled(false);
-    this.#bumpRevision();
-    this.#logger.info("disabled authentication");
-    return null;
+    return this.#commit([], "disabled authentication");
   }
 
-  addUser({ name, options = { noPassword: false }, hashedPassword }: AuthUserAddRequest): EtcdErrorClass | null {
+  addUser({ name, options, hashedPassword }: AuthUserAddRequest): EtcdErrorClass | null {
     if (name === "") return ErrUserEmpty;
     if (isNameTooLong(name)) return ErrNameTooLong;
     if (this.#users.has(name)) return ErrUserAlreadyExists;
-    const password = options.noPassword ? new Uint8Array(0) : decodeBase64(hashedPassword);
-    if (password === null) return ErrPasswordForNoPasswordUser;
-    this.#putUser({ name: bytesOfName(name), password, roles: [], options });
-    this.#bumpRevision();
-    this.#logger.info("added a user", { "user-name": name });
-    return null;
+    const noPassword = options?.noPassword ?? false;
+    const user = withPassword({ name: copyOf(bytesOfName(name)), roles: [], options: { noPassword } }, hashedPassword);
+    if (user === undefined) return ErrPasswordForNoPasswordUser;
+    return this.#commit([{ name, user }], "added a user", { "user-name": name });
   }
 
   deleteUser(name: string): EtcdErrorClass | null {
-    if (this.#isEnabled && name === rootName) {
-      this.#logger.error("cannot delete 'root' user", { "user-name": name });
-      return ErrInvalidAuthManagement;
-    }
+    if (this.#isProtected(name)) return this.#rejectLockout("cannot delete 'root' user", { "user-name": name });
     const user = this.#users.get(name);
     if (user === undefined) return ErrUserNotFound;
-    this.#users.delete(name);
-    this.#backend.delete(Bucket.AuthUsers, bytesOfName(name));
-    this.observer?.rightsChanged({ kind: "user", name, roles: null });
-    this.#bumpRevision();
-    this.#logger.info("deleted a user", { "user-name": name, "user-roles": user.roles });
-    return null;
+    return this.#commit([{ name, user: null }], "deleted a user", userFields(name, user));
   }
 
   changePassword({ name, hashedPassword }: AuthUserChangePasswordRequest): EtcdErrorClass | null {
     const user = this.#users.get(name);
     if (user === undefined) return ErrUserNotFound;
-    const password = user.options?.noPassword === true ? new Uint8Array(0) : decodeBase64(hashedPassword);
-    if (password === null) return ErrPasswordForNoPasswordUser;
-    this.#putUser({ ...user, password });
-    this.#bumpRevision();
-    this.#logger.info("changed a password of a user", { "user-name": name, "user-roles": user.roles });
-    return null;
+    const changed = withPassword(user, hashedPassword);
+    if (changed === undefined) return ErrPasswordForNoPasswordUser;
+    return this.#commit([{ name, user: changed }], "changed a password of a user", userFields(name, user));
   }
 
   grantRole({ user: name, role }: AuthUserGrantRoleRequest): EtcdErrorClass | null {
     const user = this.#users.get(name);
     if (user === undefined) return ErrUserNotFound;
-    if (role !== rootName && !this.#roles.has(role)) return ErrRoleNotFound;
-    const fields = { "user-name": name, "user-roles": user.roles };
+    // The root role needs no record.
+    if (!this.#roles.has(role) && role !== rootName) return ErrRoleNotFound;
     if (user.roles.includes(role)) {
-      this.#logger.warn("ignored grant role request to a user", { ...fields, "duplicate-role-name": role });
+      this.#logger.warn("ignored grant role request to a user", {
+        ...userFields(name, user),
+        "duplicate-role-name": role,
+      });
       return null;
     }
-    const roles = sorted([...user.roles, role]);
-    this.#putUser({ ...user, roles });
-    this.#bumpRevision();
-    this.#logger.info("granted a role to a user", { ...fields, "user-roles": roles, "added-role-name": role });
-    return null;
+    const changed = { ...user, roles: sorted([...user.roles, role]) };
+    const fields = { ...userFields(name, changed), "added-role-name": role };
+    return this.#commit([{ name, user: changed }], "granted a role to a user", fields);
   }
 
   revokeRole({ name, role }: AuthUserRevokeRoleRequest): EtcdErrorClass | null {
-    if (this.#isEnabled && name === rootName && role === rootName) {
-      this.#logger.error("'root' user cannot revoke 'root' role", { "user-name": name, "role-name": role });
-      return ErrInvalidAuthManagement;
-    }
+    if (this.#isProtected(name) && this.#isProtected(role))
+      return this.#rejectLockout("'root' user cannot revoke 'root' role", { "user-name": name, "role-name": role });
     const user = this.#users.get(name);
     if (user === undefined) return ErrUserNotFound;
     if (!user.roles.includes(role)) return ErrRoleNotGranted;
-    const roles = user.roles.filter((other) => other !== role);
-    this.#putUser({ ...user, roles });
-    this.#bumpRevision();
-    this.#logger.info("revoked a role from a user", {
+    const changed = withoutRole(user, role);
+    return this.#commit([{ name, user: changed }], "revoked a role from a user", {
       "user-name": name,
       "old-user-roles": user.roles,
-      "new-user-roles": roles,
+      "new-user-roles": changed.roles,
       "revoked-role-name": role,
     });
-    return null;
   }
 
   addRole(name: string): EtcdErrorClass | null {
     if (name === "") return ErrRoleEmpty;
     if (isNameTooLong(name)) return ErrNameTooLong;
     if (this.#roles.has(name)) return ErrRoleAlreadyExists;
-    this.#putRole({ name: bytesOfName(name), keyPermission: [], unorderedKeys: [] });
-    this.#bumpRevision();
-    this.#logger.info("created a role", { "role-name": name });
-    return null;
+    const role = { name: copyOf(bytesOfName(name)), keyPermission: [], unorderedKeys: [] };
+    return this.#commit([{ name, role }], "created a role", { "role-name": name });
   }
 
   deleteRole(name: string): EtcdErrorClass | null {
-    if (this.#isEnabled && name === rootName) {
-      this.#logger.error("cannot delete 'root' role", { "role-name": name });
-      return ErrInvalidAuthManagement;
-    }
-    if (!this.#roles.delete(name)) return ErrRoleNotFound;
-    this.#backend.delete(Bucket.AuthRoles, bytesOfName(name));
-    this.observer?.rightsChanged({ kind: "role", name, record: null });
-    for (const user of this.#users.values()) {
-      if (user.roles.includes(name)) this.#putUser({ ...user, roles: user.roles.filter((role) => role !== name) });
-    }
-    this.#bumpRevision();
-    this.#logger.info("deleted a role", { "role-name": name });
-    return null;
+    if (this.#isProtected(name)) return this.#rejectLockout("cannot delete 'root' role", { "role-name": name });
+    if (!this.#roles.has(name)) return ErrRoleNotFound;
+    const revocations = [...this.#users]
+      .filter(([, user]) => user.roles.includes(name))
+      .map(([holder, user]) => ({ name: holder, user: withoutRole(user, name) }));
+    return this.#commit([...revocations, { name, role: null }], "deleted a role", { "role-name": name });
   }
 
   /** Returns whether the grant must be proposed after a revoke of its range; see grants.ts. */
@@ -370,66 +368,86 @@ export class AuthStore {
     if (!isGrantable(perm)) return ErrInvalidAuthManagement;
     const role = this.#roles.get(name);
     if (role === undefined) return ErrRoleNotFound;
-    const { permissions, narrowing } = applyGrant(role.keyPermission, copyOfPermission(perm));
-    this.#putRole(withPermissions(role, permissions));
-    this.#bumpRevision();
-    const range = { key: textOf(perm.key), "range-end": textOf(perm.rangeEnd) };
-    this.#logger.info("granted/updated a permission to a user", {
+    const granted = { permType: perm.permType, key: copyOf(perm.key), rangeEnd: copyOf(perm.rangeEnd) };
+    const { permissions, narrowing } = applyGrant(role.keyPermission, granted);
+    const range = rangeFields(granted);
+    // etcd's log line calls the role a user.
+    this.#commit([{ name, role: withPermissions(role, permissions) }], "granted/updated a permission to a user", {
       "user-name": name,
-      "permission-name": ["READ", "WRITE", "READWRITE"][perm.permType] ?? "",
+      "permission-name": permissionNames.get(granted.permType) ?? "",
       ...range,
     });
-    if (isAmbiguous(role, perm)) this.#logger.error(ambiguousGrantError, { "role-name": name, ...range });
-    else if (narrowing !== null) this.#logger.warn(narrowingWarnings[narrowing], { "role-name": name, ...range });
+    if (isAmbiguous(role, granted)) this.#logger.error(narrowingMessages.ambiguous, { "role-name": name, ...range });
+    else if (narrowing !== null) this.#logger.warn(narrowingMessages[narrowing], { "role-name": name, ...range });
     return null;
   }
 
   revokePermission({ role: name, key, rangeEnd }: AuthRoleRevokePermissionRequest): EtcdErrorClass | null {
     const role = this.#roles.get(name);
     if (role === undefined) return ErrRoleNotFound;
-    const keyPermission = role.keyPermission.filter((perm) => !hasRange(perm, key, rangeEnd));
-    if (keyPermission.length === role.keyPermission.length) return ErrPermissionNotGranted;
-    this.#putRole(withPermissions(role, keyPermission));
-    this.#bumpRevision();
-    this.#logger.info("revoked a permission on range", {
-      "role-name": name,
-      key: textOf(key),
-      "range-end": textOf(rangeEnd),
-    });
+    const kept = role.keyPermission.filter((permission) => !hasRange(permission, key, rangeEnd));
+    if (kept.length === role.keyPermission.length) return ErrPermissionNotGranted;
+    const fields = { "role-name": name, ...rangeFields({ key, rangeEnd }) };
+    return this.#commit([{ name, role: withPermissions(role, kept) }], "revoked a permission on range", fields);
+  }
+
+  /** Increments the auth revision after a change to this store, or to other state that permissions depend on. */
+  rightsChanged(): void {
+    this.#rights.clear();
+    this.#revision++;
+    this.#backend.put(Bucket.Auth, revisionKey, this.#revisionBytes);
+    this.observer?.rightsChanged({ kind: "revision", revision: this.#revision });
+  }
+
+  /** Returns whether administrators would be locked out without the user or role of this name. */
+  #isProtected(name: string): boolean {
+    return this.#isEnabled && name === rootName;
+  }
+
+  #rejectLockout(message: string, fields: LogFields): EtcdErrorClass {
+    this.#logger.error(message, fields);
+    return ErrInvalidAuthManagement;
+  }
+
+  /** Carries out an accepted request: applies its edits as one new revision, and logs it. */
+  #commit(edits: readonly Edit[], message: string, fields?: LogFields): null {
+    for (const edit of edits) {
+      const change = "user" in edit ? this.#setUser(edit.name, edit.user) : this.#setRole(edit.name, edit.role);
+      this.observer?.rightsChanged(change);
+    }
+    this.rightsChanged();
+    this.#logger.info(message, fields);
     return null;
   }
 
-  /** Increments the auth revision after permissions were changed by state outside this store. */
-  rightsChanged(): void {
-    this.#bumpRevision();
-  }
-
-  #putUser(user: User): void {
-    const name = nameFromBytes(user.name);
+  #setUser(name: string, user: User | null): RightsChange {
+    if (user === null) {
+      this.#users.delete(name);
+      this.#backend.delete(Bucket.AuthUsers, bytesOfName(name));
+      return { kind: "user", name, roles: null };
+    }
+    const record = encodeUser({ ...user, roles: user.roles.map(bytesOfName) });
     this.#users.set(name, user);
-    this.observer?.rightsChanged({ kind: "user", name, roles: user.roles });
-    this.#backend.put(Bucket.AuthUsers, user.name, encodeUser({ ...user, roles: user.roles.map(bytesOfName) }));
+    this.#backend.put(Bucket.AuthUsers, bytesOfName(name), record);
+    return { kind: "user", name, roles: user.roles };
   }
 
-  #putRole(role: Role): void {
-    const name = nameFromBytes(role.name);
+  #setRole(name: string, role: Role | null): RightsChange {
+    if (role === null) {
+      this.#roles.delete(name);
+      this.#backend.delete(Bucket.AuthRoles, bytesOfName(name));
+      return { kind: "role", name, record: null };
+    }
     const record = encodeRole(role);
     this.#roles.set(name, role);
-    this.observer?.rightsChanged(roleChange(name, record));
-    this.#backend.put(Bucket.AuthRoles, role.name, record);
+    this.#backend.put(Bucket.AuthRoles, bytesOfName(name), record);
+    return roleChange(name, record);
   }
 
   #setEnabled(isEnabled: boolean): void {
     this.#isEnabled = isEnabled;
-    this.#backend.put(Bucket.Auth, enabledKey, Uint8Array.of(isEnabled ? 1 : 0));
+    this.#backend.put(Bucket.Auth, enabledKey, Uint8Array.of(Number(isEnabled)));
     this.observer?.reset();
-  }
-
-  #bumpRevision(): void {
-    this.#revision++;
-    this.#rights.clear();
-    this.observer?.rightsChanged({ kind: "revision", revision: this.#revision });
-    this.#backend.put(Bucket.Auth, revisionKey, this.#revisionBytes);
   }
 
   get #revisionBytes(): Uint8Array {
@@ -444,21 +462,5 @@ export class AuthStore {
  * key.
  */
 function isGrantable({ key, rangeEnd }: Permission): boolean {
-  if (key.length === 0) return false;
-  return rangeEnd.length === 0 || isOpenEnd(rangeEnd) || Buffer.compare(key, rangeEnd) < 0;
-}
-
-/** Copies a permission, because the bytes of a decoded request are views into its entry. */
-function copyOfPermission({ permType, key, rangeEnd }: Permission): Permission {
-  return { permType, key: Uint8Array.from(key), rangeEnd: Uint8Array.from(rangeEnd) };
-}
-
-/**
- * Decodes like Go's base64.StdEncoding: padding is required and newlines are ignored. Returns null if `text` is
- * malformed.
- */
-function decodeBase64(text: string): Uint8Array | null {
-  const letters = text.replaceAll(/[\r\n]/g, "");
-  const isValid = letters.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(letters);
-  return isValid ? new Uint8Array(Buffer.from(letters, "base64")) : null;
+  return key.length > 0 && (rangeEnd.length === 0 || isOpenEnd(rangeEnd) || Buffer.compare(key, rangeEnd) < 0);
 }

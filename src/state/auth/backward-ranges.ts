@@ -1,20 +1,18 @@
 /**
  * Reproduces etcd's permission check for a range that ends before it starts. Such a range contains no keys, but a
- * transaction that names one is still allowed or rejected because of it, and all members must agree. etcd searches a
- * red-black interval tree (pkg/adt/interval_tree.go) for a granted range around the start key, with pruning that is
- * correct only for forward ranges. The result therefore depends on the tree's shape, and so on the order of the grants.
- * This file builds the same tree.
+ * transaction that names one is still allowed or rejected because of it, and all members must agree. etcd's result
+ * depends on the shape of a red-black tree of the grants, and so on their order. This file builds the same tree.
  */
 import type { KeyRange } from "./range-set.js";
 
 interface Node {
   readonly range: KeyRange;
+  /** The greatest end of this range and of all that sort before it. */
+  endMax: Uint8Array | null;
   isRed: boolean;
   parent: Node | null;
   left: Node | null;
   right: Node | null;
-  /** The greatest range end in this subtree; null if it is unbounded. */
-  end: Uint8Array | null;
 }
 
 /** Like `Buffer.compare`, but null (unbounded) sorts after everything. */
@@ -27,9 +25,20 @@ function isBefore(a: KeyRange, b: KeyRange): boolean {
   return (Buffer.compare(a.start, b.start) || compareEnds(a.end, b.end)) < 0;
 }
 
-/** Returns whether the tree's shape can matter. The search is pruned wrongly only at a range between the two bounds. */
+function liesBetween(range: KeyRange, lo: Uint8Array, hi: Uint8Array): boolean {
+  return Buffer.compare(range.start, lo) >= 0 && compareEnds(range.end, hi) <= 0;
+}
+
+function* inOrder(node: Node | null): Generator<Node> {
+  if (node === null) return;
+  yield* inOrder(node.left);
+  yield node;
+  yield* inOrder(node.right);
+}
+
+/** Returns whether the tree's shape can matter. */
 export function dependsOnOrder(ranges: readonly KeyRange[], start: Uint8Array, end: Uint8Array): boolean {
-  return ranges.some((range) => Buffer.compare(range.start, end) >= 0 && compareEnds(range.end, start) <= 0);
+  return ranges.some((range) => liesBetween(range, end, start));
 }
 
 export class BackwardRanges {
@@ -38,18 +47,32 @@ export class BackwardRanges {
   /** `ranges` must be in the order in which etcd inserts them. */
   constructor(ranges: readonly KeyRange[]) {
     for (const range of ranges) this.#insert(range);
-    computeMaxEnds(this.#root);
+    let endMax: Uint8Array | null = new Uint8Array(0);
+    for (const node of inOrder(this.#root)) {
+      if (compareEnds(node.range.end, endMax) > 0) endMax = node.range.end;
+      node.endMax = endMax;
+    }
   }
 
-  /** Returns whether etcd would allow the backward range from `start` to `end`. */
+  /**
+   * Returns whether etcd would allow the backward range from `start` to `end`. It does if a grant contains `start`, and
+   * no ancestor of that grant lies between `end` and `start`. One binary search for `start` decides this.
+   */
   allow(start: Uint8Array, end: Uint8Array): boolean {
-    return searchTree(this.#root, start, end);
+    let node = this.#root;
+    while (node !== null) {
+      if (Buffer.compare(start, node.range.start) < 0) node = node.left;
+      else if (liesBetween(node.range, end, start)) return false;
+      else if (compareEnds(start, node.endMax) < 0) return true;
+      else node = node.right;
+    }
+    return false;
   }
 
   #insert(range: KeyRange): void {
     let parent: Node | null = null;
     for (let at = this.#root; at !== null; at = isBefore(range, at.range) ? at.left : at.right) parent = at;
-    const node: Node = { range, isRed: true, parent, left: null, right: null, end: range.end };
+    const node: Node = { range, endMax: range.end, isRed: true, parent, left: null, right: null };
     if (parent === null) this.#root = node;
     else if (isBefore(range, parent.range)) parent.left = node;
     else parent.right = node;
@@ -93,21 +116,4 @@ export class BackwardRanges {
     else node.parent.right = child;
     node.parent = child;
   }
-}
-
-function computeMaxEnds(node: Node | null): void {
-  if (node === null) return;
-  for (const child of [node.left, node.right]) {
-    computeMaxEnds(child);
-    if (child !== null && compareEnds(child.end, node.end) > 0) node.end = child.end;
-  }
-}
-
-function searchTree(node: Node | null, start: Uint8Array, end: Uint8Array): boolean {
-  if (node === null) return false;
-  const { range, left, right } = node;
-  if (Buffer.compare(start, range.start) < 0) return searchTree(left, start, end);
-  if (compareEnds(range.end, start) > 0) return true;
-  const mayBeBelow = compareEnds(node.end, start) > 0 && Buffer.compare(range.start, end) < 0;
-  return mayBeBelow && (searchTree(left, start, end) || searchTree(right, start, end));
 }

@@ -27,55 +27,45 @@ export interface Membership {
   readonly removed: ReadonlySet<bigint>;
 }
 
-function isAnyUrlInUse(members: Iterable<Member>, urls: readonly string[]): boolean {
-  const taken = new Set<string>();
-  for (const member of members) for (const url of member.peerURLs) taken.add(url);
-  return urls.some((url) => taken.has(url));
-}
-
-function validateAdd(membership: Membership, change: ConfChange, learnersMax: number): EtcdErrorClass | null {
-  const { members } = membership;
-  const known = members.get(change.nodeId);
-  if (change.context?.isPromote) {
-    if (known === undefined) return ErrMemberNotFound;
-    return known.isLearner ? null : ErrMemberNotLearner;
-  }
-  if (known !== undefined) return ErrMemberExists;
-  if (isAnyUrlInUse(members.values(), change.context?.member.peerURLs ?? [])) return ErrPeerUrlExists;
-  if (change.type !== ConfChangeType.AddLearnerNode || !change.context?.member.isLearner) return null;
-  const learners = [...members.values()].filter((member) => member.isLearner).length;
-  return learners + 1 > learnersMax ? ErrTooManyLearners : null;
-}
-
-/** Rejects removal of the last voter, because the cluster could never commit again. etcd panics in this case. */
-function validateRemove({ members }: Membership, id: bigint): EtcdErrorClass | null {
-  if (!members.has(id)) return ErrMemberNotFound;
-  const isLast = [...members.values()].every((member) => member.isLearner || member.id === id);
-  return isLast && members.get(id)?.isLearner === false ? ErrMemberNotEnoughStarted : null;
-}
-
-function validateUpdate(membership: Membership, change: ConfChange): EtcdErrorClass | null {
-  if (!membership.members.has(change.nodeId)) return ErrMemberNotFound;
-  const others = [...membership.members.values()].filter((member) => member.id !== change.nodeId);
-  return isAnyUrlInUse(others, change.context?.member.peerURLs ?? []) ? ErrPeerUrlExists : null;
-}
-
 /** Returns the error with which the change must be rejected when it is applied, or null if it is valid. */
 export function validateConfChange(
-  membership: Membership,
+  { members, removed }: Membership,
   change: ConfChange,
   learnersMax: number,
 ): EtcdErrorClass | null {
-  if (membership.removed.has(change.nodeId)) return ErrMemberNotFound;
-  switch (change.type) {
-    case ConfChangeType.AddNode:
-    case ConfChangeType.AddLearnerNode:
-      return validateAdd(membership, change, learnersMax);
-    case ConfChangeType.RemoveNode:
-      return validateRemove(membership, change.nodeId);
-    case ConfChangeType.UpdateNode:
-      return validateUpdate(membership, change);
+  const intent = intentOf(change);
+  const subject = members.get(change.nodeId);
+  const others = [...members.values()].filter((member) => member !== subject);
+  if (removed.has(change.nodeId)) return ErrMemberNotFound;
+
+  const urls = new Set(change.context?.member.peerURLs);
+  const isUrlTaken = others.some(({ peerURLs }) => peerURLs.some((url) => urls.has(url)));
+  const otherLearners = others.filter(({ isLearner }) => isLearner).length;
+  const otherVoters = others.length - otherLearners;
+  if (subject === undefined) {
+    if (intent !== "add" && intent !== "addLearner") return ErrMemberNotFound;
+    if (isUrlTaken) return ErrPeerUrlExists;
+    return intent === "addLearner" && otherLearners >= learnersMax ? ErrTooManyLearners : null;
   }
+  switch (intent) {
+    case "add":
+    case "addLearner":
+      return ErrMemberExists;
+    case "promote":
+      return subject.isLearner ? null : ErrMemberNotLearner;
+    case "update":
+      return isUrlTaken ? ErrPeerUrlExists : null;
+    case "remove":
+      return subject.isLearner || otherVoters > 0 ? null : ErrMemberNotEnoughStarted;
+  }
+}
+
+/** Returns what a change asks for, which its type alone does not tell. */
+function intentOf({ type, context }: ConfChange): "add" | "addLearner" | "promote" | "update" | "remove" {
+  if (type === ConfChangeType.RemoveNode) return "remove";
+  if (type === ConfChangeType.UpdateNode) return "update";
+  if (context?.isPromote === true) return "promote";
+  return type === ConfChangeType.AddLearnerNode && context?.member.isLearner === true ? "addLearner" : "add";
 }
 
 /** Returns the size of a majority of `voters` members. */

@@ -1,17 +1,7 @@
 /** etcdctl txn: reads compares and requests from standard input, one per line. */
 import { clampToSafeInteger } from "../../platform/base/index.js";
-import {
-  badArguments,
-  command,
-  CommandError,
-  ExitCode,
-  FlagError,
-  FlagSet,
-  parseInteger,
-  print,
-  readLine,
-} from "../cli/index.js";
-import { bytesOf, printError, quoted, boolFlag, type Flags, type Values } from "../cli/index.js";
+import { badArguments, command, CommandError, ExitCode, FlagError, FlagSet, print, readLine } from "../cli/index.js";
+import { printError, boolFlag, bytesOf, parseInteger, quoted, type Flags, type Values } from "../cli/index.js";
 import {
   CompareResult,
   comparison,
@@ -20,7 +10,6 @@ import {
   putOp,
   rangeOp,
   RangeResponseDescriptor,
-  type Operand,
 } from "../../proto/index.js";
 import { DeleteRangeResponseDescriptor, PutResponseDescriptor, ResponseHeaderDescriptor } from "../../proto/index.js";
 import type { CompareInit, RequestOpInit, TxnResponse } from "../../proto/index.js";
@@ -45,56 +34,57 @@ async function readBlock<T>(prompt: string, parse: (line: string) => T | Promise
   }
 }
 
-const results: Readonly<Record<string, number>> = {
-  "=": CompareResult.EQUAL,
-  "!=": CompareResult.NOT_EQUAL,
-  ">": CompareResult.GREATER,
-  "<": CompareResult.LESS,
-};
+type Operand = NonNullable<CompareInit["targetUnion"]>;
+
+const decimal = (text: string): number => clampToSafeInteger(parseInteger(text, 10));
+
+/** The properties of a key that can be compared. `parse` throws FlagError for an invalid number. */
+const targets: readonly { readonly names: readonly string[]; parse(text: string): Operand }[] = [
+  { names: ["value", "val"], parse: (text) => ({ case: "value", value: bytesOf(text) }) },
+  { names: ["version", "ver"], parse: (text) => ({ case: "version", value: decimal(text) }) },
+  { names: ["create", "c"], parse: (text) => ({ case: "createRevision", value: decimal(text) }) },
+  { names: ["mod", "m"], parse: (text) => ({ case: "modRevision", value: decimal(text) }) },
+  { names: ["lease"], parse: (text) => ({ case: "lease", value: parseInteger(text, 16) }) },
+];
+
+const operators = new Map([
+  ["=", CompareResult.EQUAL],
+  ["!=", CompareResult.NOT_EQUAL],
+  ["<", CompareResult.LESS],
+  [">", CompareResult.GREATER],
+]);
+
+const malformed = (line: string, detail = ""): CommandError => invalid(`malformed comparison: ${line}${detail}`);
+
+/** Splits `name("key") operator "value"` into its parts, and ignores any text after them. */
+function splitCompare(line: string): { name: string; key: string; operator: string; value: string } {
+  const open = line.indexOf("(");
+  if (open < 0) throw malformed(line);
+  const name = line.slice(0, open);
+  const incomplete = (key = "", operator = ""): CommandError =>
+    malformed(line, `; got ${name}(${quoted(key)}) ${operator} ""`);
+  const key = scanQuoted(line, open + 1);
+  if (key === undefined) throw incomplete();
+  const [, operator = "", rest = ""] = /^\)\s*(\S+)(.*)/s.exec(line.slice(key.end)) ?? [];
+  const value = scanQuoted(rest, 0);
+  if (value === undefined) throw incomplete(key.text, operator);
+  return { name, key: key.text, operator, value: value.text };
+}
 
 /** Parses one compare, such as `mod("key") > "0"`. */
 export function parseCompare(line: string): CompareInit {
-  const open = line.indexOf("(");
-  if (open === -1) throw invalid(`malformed comparison: ${line}`);
-  const target = line.slice(0, open);
-  const key = scanQuoted(line, open + 1);
-  const middle = key === undefined ? null : /^\)\s*(\S+)\s*/.exec(line.slice(key.end));
-  const value = middle === null ? undefined : scanQuoted(line, key!.end + middle[0].length);
-  if (key === undefined || middle === null || value === undefined) {
-    const got = `${target}(${quoted(key?.text ?? "")}) ${middle?.[1] ?? ""} ${quoted("")}`;
-    throw invalid(`malformed comparison: ${line}; got ${got}`);
+  const { name, key, operator, value } = splitCompare(line);
+  const target = targets.find(({ names }) => names.includes(name));
+  if (target === undefined) throw malformed(line, ` (unknown target ${name})`);
+  let operand: Operand;
+  try {
+    operand = target.parse(value);
+  } catch (error) {
+    throw error instanceof FlagError ? invalid(`invalid txn compare request: ${line}`) : error;
   }
-  const result = results[middle[1]!];
-  if (result === undefined) throw invalid(`malformed comparison: ${line} (unknown operator ${middle[1]!})`);
-  return comparison(bytesOf(key.text), operand(target, value.text, line), result);
-}
-
-function operand(target: string, given: string, line: string): Operand {
-  const number = (radix: 10 | 16): bigint => {
-    try {
-      return parseInteger(given, radix);
-    } catch {
-      throw invalid(`invalid txn compare request: ${line}`);
-    }
-  };
-  switch (target) {
-    case "ver":
-    case "version":
-      return { case: "version", value: clampToSafeInteger(number(10)) };
-    case "c":
-    case "create":
-      return { case: "createRevision", value: clampToSafeInteger(number(10)) };
-    case "m":
-    case "mod":
-      return { case: "modRevision", value: clampToSafeInteger(number(10)) };
-    case "val":
-    case "value":
-      return { case: "value", value: bytesOf(given) };
-    case "lease":
-      return { case: "lease", value: number(16) };
-    default:
-      throw invalid(`malformed comparison: ${line} (unknown target ${target})`);
-  }
+  const result = operators.get(operator);
+  if (result === undefined) throw malformed(line, ` (unknown operator ${operator})`);
+  return comparison(bytesOf(key), operand, result);
 }
 
 function readFlags<F extends Flags>(line: readonly string[], flags: F): { args: string[]; flags: Values<F> } {
