@@ -43,13 +43,11 @@ interface Listing {
 export async function clusterFromDns(discovery: SrvDiscovery): Promise<string> {
   const { config, names } = discovery;
   const suffix = config.discoverySrvName === "" ? "" : `-${config.discoverySrvName}`;
-  const [ownUrls, ...lookups] = await names.retry((failures) =>
-    Promise.all([
-      resolveOwnUrls(discovery, failures),
-      lookUp(discovery, { name: `etcd-server-ssl${suffix}`, scheme: "https" }, failures),
-      lookUp(discovery, { name: `etcd-server${suffix}`, scheme: "http" }, failures),
-    ]),
-  );
+  const [ownUrls, ...lookups] = await Promise.all([
+    names.retry((failures) => resolveOwnUrls(discovery, failures)),
+    names.retry((failures) => lookUp(discovery, { name: `etcd-server-ssl${suffix}`, scheme: "https" }, failures)),
+    names.retry((failures) => lookUp(discovery, { name: `etcd-server${suffix}`, scheme: "http" }, failures)),
+  ]);
   const listings = lookups.map((lookup) => listingOf(lookup, config.name, ownUrls));
   logListings(discovery, listings);
 

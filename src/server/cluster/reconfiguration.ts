@@ -271,7 +271,7 @@ export class Reconfiguration {
     const quorum = quorumOf(remaining.length);
     if (countStarted(remaining) < quorum) return new ErrMemberNotEnoughStarted();
     // Removing a disconnected voter cannot make the cluster less available.
-    const losesVote = isVoter && (id === localId || network.activeSince(id) !== null);
+    const losesVote = id === localId || (isVoter && network.activeSince(id) !== null);
     return losesVote && this.#countHealthy(remaining) < quorum ? new ErrUnhealthy() : null;
   }
 
