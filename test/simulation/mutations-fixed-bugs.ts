@@ -87,7 +87,7 @@ export const fixedBugMutations: readonly Mutation[] = [
       edit(
         "server/requests/read-index",
         "encodeReadContext(++this.#context)",
-        "encodeReadContext(this.#context = this.#groupContext)",
+        "encodeReadContext(this.#context = this.#inFlight.at(-1).context)",
       ),
     ],
     test: { file: "src/server/requests/read-index", name: "with a new context" },

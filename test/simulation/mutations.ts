@@ -55,6 +55,11 @@ const hostMutations: readonly Mutation[] = [
     edits: [edit("server/requests/read-index", "calls.send(index, bytes", "calls.send(0, bytes")],
   },
   {
+    name: "a ReadIndex response confirms later reads",
+    rule: "a read is confirmed only by a request that was sent after its arrival",
+    edits: [edit("server/requests/read-index", "this.#takeGroups(context)", "this.#takeGroups(Infinity)")],
+  },
+  {
     name: "read does not wait for apply",
     rule: "a read is served only once its index is applied",
     edits: [edit("apply/calls", "if (header.minAppliedIndex > this.#appliedIndex) {", "if (false) {")],

@@ -74,6 +74,8 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
     "raft/raft-log",
     "return false;\n        if (index !== this.#changes[0])",
   ),
+  "ReadIndex confirmed while a later one is in flight": at("server/requests/read-index", "break;"),
+  "ReadIndex started by its timer": at("server/requests/requests", "this.flush()));"),
   "commit index held back": at("server/raft/raft-loop", "this.#commitTimer.start(commitDelayMs);"),
   "held commit index released": at("server/raft/raft-loop", "this.sendCommit());"),
   "acknowledgment lets the commit index wait": at("server/raft/raft-loop", "return { ...acknowledgment"),

@@ -273,6 +273,7 @@ export class EtcdServer {
     await this.#transferLeadership();
     await this.#backups?.stop();
     for (const cancel of this.#timers) cancel();
+    this.core.requests.close();
     this.core.raft.sendCommit();
     await this.#ports.network.close();
     this.core.raft.stop();

@@ -53,6 +53,8 @@ export class MemberHarness {
   readonly sent: Message[] = [];
   readonly #unflushed: Message[] = [];
   readonly commitTimer = new FakeTimer();
+  /** In the order in which the member creates them. The second one spaces ReadIndex requests. */
+  readonly #unusedTimers = [this.commitTimer, new FakeTimer()];
   readonly sentToApply: { readonly batch: EntryBatch; readonly callIds: readonly number[] }[] = [];
   readonly reads: { readonly header: CallsHeader; readonly length: number }[] = [];
   readonly failed = new Map<number, EtcdError>();
@@ -109,7 +111,7 @@ export class MemberHarness {
       logger: silentLogger,
       prng: new SeededPrng(3),
       nowMs: () => this.now,
-      createTimer: (callback) => Object.assign(this.commitTimer, { callback }),
+      createTimer: (callback) => Object.assign(this.#unusedTimers.shift()!, { callback }),
       startMs: 1,
       wallMs: () => this.now,
       fatal: (text) => void this.fatals.push(text),

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SeededPrng } from "../../platform/base/index.js";
 import { callHeaderBytes, callRecord } from "../../platform/native/index.js";
 import { decodeReadContext } from "../../raft/index.js";
 import { ReadIndexQueue } from "./read-index.js";
@@ -24,18 +25,24 @@ function createHarness(timeoutMs = 7000, firstContext = 0) {
     );
     released.push({ index, calls });
   };
+  const timer = {
+    delayMs: Infinity,
+    start: (delayMs: number) => void (timer.delayMs = delayMs),
+    stop: () => void (timer.delayMs = Infinity),
+  };
   const queue = new ReadIndexQueue({
     node: { read: (context) => void requested.push(decodeReadContext(context)) },
     calls: { send },
     replies: { error: (callId) => void timedOut.push(callId) },
+    timer,
     timeoutMs,
     firstContext,
   });
   const add = (callId: number): void => queue.enqueue(record(callId), 0, callHeaderBytes);
-  return { queue, add, requested, released, timedOut };
+  return { queue, add, requested, released, timedOut, timer };
 }
 
-test("reads that arrive while a ReadIndex is in flight share the next one (thesis §6.4)", () => {
+test("reads that arrive just after a ReadIndex request share the next one (thesis §6.4)", () => {
   const { queue, add, requested, released } = createHarness();
   add(1);
   queue.flush(0);
@@ -150,4 +157,72 @@ test("a confirmation is dated from the first request of its own ReadIndex", () =
   add(2);
   queue.confirmed(2, 10, 1700);
   assert.deepEqual(starts, [900]);
+});
+
+/** Returns a harness with calls 1 to `count` in flight, 10 ms apart. Each call's ID is also its context. */
+function withReadsInFlight(count: number): ReturnType<typeof createHarness> {
+  const harness = createHarness();
+  for (let callId = 1; callId <= count; callId++) {
+    harness.add(callId);
+    harness.queue.flush(10 * callId);
+  }
+  return harness;
+}
+
+test("a response confirms the reads of earlier requests, but not those of later ones", () => {
+  const { queue, released } = withReadsInFlight(3);
+  queue.confirmed(2, 9, 80);
+  queue.confirmed(1, 8, 81);
+  assert.deepEqual(released, [
+    { index: 9, calls: [1] },
+    { index: 9, calls: [2] },
+  ]);
+});
+
+test("the requests in flight are limited, and one retry covers all of them", () => {
+  const { queue, requested, released } = withReadsInFlight(200);
+  assert.equal(requested.length, 125);
+  queue.tick(2000);
+  assert.equal(requested.length, 126);
+  queue.confirmed(126, 9, 2060);
+  assert.equal(released.length, 125);
+  queue.confirmed(127, 9, 2120);
+  assert.equal(released.at(-1)!.calls.length, 75);
+});
+
+test("the timeout of later reads starts when the first read has timed out, as in etcd", () => {
+  const { queue, timedOut } = withReadsInFlight(3);
+  queue.tick(7010);
+  queue.tick(14_009);
+  assert.deepEqual(timedOut, [1]);
+  queue.tick(14_010);
+  assert.deepEqual([timedOut, queue.failedCount, queue.isWaiting], [[1, 2, 3], 2, false]);
+});
+
+/** Runs reads that arrive at random for 5 s, in steps of 1/8 ms. */
+function runReads(load: { roundTripMs: number; perSecond: number }): { waitMsMax: number; inFlightMax: number } {
+  const { queue, add, requested, released, timer } = createHarness();
+  const prng = new SeededPrng(1);
+  const arrivals: number[] = [];
+  const inFlight: { context: number; dueMs: number }[] = [];
+  let [waitMsMax, inFlightMax] = [0, 0];
+  for (let now = 0; now < 5000; now += 1 / 8, timer.delayMs -= 1 / 8) {
+    if (inFlight[0]?.dueMs === now) queue.confirmed(inFlight.shift()!.context, 1, now);
+    const hasArrived = prng.below(8000) < load.perSecond;
+    if (hasArrived) add(arrivals.push(now));
+    if (hasArrived || timer.delayMs === 0) queue.flush(now);
+    for (const context of requested.splice(0)) inFlight.push({ context, dueMs: now + load.roundTripMs });
+    for (const { calls } of released.splice(0)) waitMsMax = Math.max(waitMsMax, now - arrivals[calls[0]! - 1]!);
+    inFlightMax = Math.max(inFlightMax, inFlight.length);
+  }
+  return { waitMsMax, inFlightMax };
+}
+
+test("between distant members, a read waits for one round trip and at most 5 ms", () => {
+  const { waitMsMax } = runReads({ roundTripMs: 60, perSecond: 200 });
+  assert.ok(waitMsMax >= 60 && waitMsMax <= 65, `${waitMsMax} ms`);
+});
+
+test("on a fast network, one request is in flight at any load", () => {
+  assert.equal(runReads({ roundTripMs: 2, perSecond: 8000 }).inFlightMax, 1);
 });

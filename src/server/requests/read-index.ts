@@ -1,20 +1,28 @@
 /**
- * Linearizable reads. All waiting reads share one ReadIndex, as in etcd's read loop (etcd server/etcdserver/read). A
- * group holds the reads that arrived, over one or more main thread wake-ups, since the last ReadIndex started. The next
- * group's ReadIndex starts when the previous one completes. Checks that this member is still the leader join a group
- * too, but do not wait for the apply thread.
+ * Linearizable reads. The reads that have arrived since the last ReadIndex request form a group, and share the next one.
+ * It is sent when all earlier groups are confirmed, or `spacingMs` after the previous request. On a fast network, one
+ * request is therefore in flight at a time, and on a slow one a read waits for little more than one round trip. Checks
+ * that this member is still the leader join a group too, but do not wait for the apply thread.
+ *
+ * Invariant: a response confirms exactly the groups that were complete when its request was sent.
  *
  * Thread: main. Reads are rejected while more than `waitingBytesMax` bytes are waiting.
  */
 import { bufferBytes } from "../../platform/base/index.js";
 import { ErrTimeout, ErrTooManyRequests, type EtcdErrorClass } from "../../proto/errors/index.js";
-import { CallBatchReader, RecordBuffer } from "../../platform/native/index.js";
+import { CallBatchReader, RecordBuffer, type LoopTimer } from "../../platform/native/index.js";
 import { encodeReadContext, type RaftNode } from "../../raft/index.js";
 import type { ApplyCalls } from "./apply-calls.js";
 import type { ErrorSink } from "./replies.js";
 
 /** Time after which an unanswered ReadIndex is resent (etcd's readIndexRetryTime). */
 const retryMs = 500;
+/** Time for which a ReadIndex in flight delays the next one. A request can cost the leader a round of heartbeats. */
+const spacingMs = 4;
+/** Maximum number of groups in flight, which is enough for a round trip of `retryMs`. */
+const groupsMax = retryMs / spacingMs;
+/** Maximum number of groups whose buffers are kept for reuse. */
+const idleGroupsMax = 2;
 
 /** Maximum total size of waiting reads. */
 const waitingBytesMax = bufferBytes("readsBeforeReadIndex");
@@ -28,6 +36,8 @@ class Group extends RecordBuffer {
   arrivalMs = 0;
   /** When the group's ReadIndex was first requested. */
   startMs = 0;
+  /** Context of that request. */
+  context = 0;
   /** Callbacks that wait only for the ReadIndex itself. There are few of them. */
   readonly confirmations: ConfirmationDone[] = [];
 
@@ -38,6 +48,7 @@ class Group extends RecordBuffer {
   override clear(): void {
     super.clear();
     this.arrivalMs = 0;
+    this.confirmations.length = 0;
   }
 }
 
@@ -50,6 +61,8 @@ interface ReadIndexQueueOptions {
   /** Sends reads to the apply thread once a quorum has confirmed their ReadIndex. */
   readonly calls: Pick<ApplyCalls, "send">;
   readonly replies: Pick<ErrorSink, "error">;
+  /** When it fires, its owner must call `flush`. */
+  readonly timer: Pick<LoopTimer, "start" | "stop">;
   /** How long a read may wait for its index. */
   readonly timeoutMs: number;
   /**
@@ -64,17 +77,23 @@ export class ReadIndexQueue {
   readonly #reader = new CallBatchReader();
   /** Reads for the next ReadIndex. */
   #nextGroup = new Group();
-  /** Reads whose ReadIndex is in flight. */
-  #inFlightGroup = new Group();
+  /** Groups whose ReadIndex is in flight, oldest first, and the total size of their reads. */
+  readonly #inFlight: Group[] = [];
+  #inFlightBytes = 0;
+  readonly #idleGroups: Group[] = [];
   /**
    * Context of the last ReadIndex request. A retry gets a new one, because an etcd 3.6 leader identifies heartbeat
    * responses by the context alone. It would count a delayed response for the first request as one for the retry, and
    * release all reads queued before the retry without a quorum.
    */
   #context: number;
-  /** Context of the in-flight group's first request. The response to any of its requests confirms the group. */
-  #groupContext = 0;
-  #isInFlight = false;
+  /**
+   * The groups up to this context time out at `#deadlineMs`. The timeout of later groups starts only when these have
+   * ended, so that a read outlasts the same outages as on etcd, which has one request in flight.
+   */
+  #deadlineContext = 0;
+  #deadlineMs = 0;
+  #isTimerRunning = false;
   #lastSentMs = 0;
   /** Number of late or stale ReadIndex responses (etcd_server_slow_read_indexes_total). */
   slowCount = 0;
@@ -94,7 +113,7 @@ export class ReadIndexQueue {
    * be modified until `flush`.
    */
   enqueue(source: Uint8Array, start: number, end: number): void {
-    const waiting = this.#nextGroup.length + this.#inFlightGroup.length;
+    const waiting = this.#nextGroup.length + this.#inFlightBytes;
     if (waiting <= waitingBytesMax || this.#isBarrier(source, start, end)) this.#nextGroup.append(source, start, end);
     else this.#reject(source, start, end, ErrTooManyRequests);
   }
@@ -113,49 +132,79 @@ export class ReadIndexQueue {
     this.#nextGroup.confirmations.push(done);
   }
 
-  /** Starts a ReadIndex for the queued reads, unless one is in flight. */
+  /** Starts a ReadIndex for the queued reads, unless they must wait for one that is in flight. */
   flush(nowMs: number): void {
     if (this.#nextGroup.isEmpty) return;
     this.#nextGroup.copy();
     if (this.#nextGroup.arrivalMs === 0) this.#nextGroup.arrivalMs = nowMs;
-    if (this.#isInFlight) return;
-    const records = this.#nextGroup;
-    this.#nextGroup = this.#inFlightGroup;
-    this.#inFlightGroup = records;
-    records.startMs = nowMs;
-    this.#isInFlight = true;
-    this.#groupContext = this.#context + 1;
-    this.#sendReadIndex(nowMs);
+    if (this.#inFlight.length >= groupsMax) return;
+    const delayMs = this.isWaiting ? this.#lastSentMs + spacingMs - nowMs : 0;
+    if (delayMs > 0) this.#options.timer.start(Math.ceil(delayMs));
+    else if (this.#isTimerRunning) this.#options.timer.stop();
+    this.#isTimerRunning = delayMs > 0;
+    if (delayMs <= 0) this.#startGroup(nowMs);
   }
 
   /** Called when Raft has confirmed that reads may be served at `index`. */
   confirmed(context: number, index: number, nowMs: number): void {
-    if (!this.#isInFlight || context < this.#groupContext || context > this.#context) {
+    if (!this.isWaiting || context < this.#inFlight[0]!.context || context > this.#context) {
       this.slowCount++;
       return;
     }
     this.confirmedCount++;
     this.confirmedIndex = Math.max(this.confirmedIndex, index);
-    const { bytes, length, arrivalMs } = this.#inFlightGroup;
-    if (length > 0) this.#options.calls.send(index, bytes, length, arrivalMs);
-    this.#finish(nowMs, true);
+    const groups = this.#takeGroups(context);
+    for (const { bytes, length, arrivalMs } of groups)
+      if (length > 0) this.#options.calls.send(index, bytes, length, arrivalMs);
+    this.#finish(groups, nowMs, true);
   }
 
   /** Whether a ReadIndex is in flight. */
   get isWaiting(): boolean {
-    return this.#isInFlight;
+    return this.#inFlight.length > 0;
   }
 
-  /** Resends the in-flight ReadIndex, which may have been dropped before a new leader's election or first commit. */
+  /**
+   * Sends one request for all groups in flight. Theirs may have been dropped before a new leader's election or first
+   * commit.
+   */
   resend(nowMs: number): void {
-    if (this.#isInFlight) this.#sendReadIndex(nowMs);
+    if (this.isWaiting) this.#sendReadIndex(nowMs);
   }
 
-  /** Resends or times out the in-flight ReadIndex. Should be called on every tick. */
+  /** Resends or times out the requests in flight. Should be called on every tick. */
   tick(nowMs: number): void {
-    if (!this.#isInFlight) return;
-    if (nowMs - this.#inFlightGroup.startMs >= this.#options.timeoutMs) this.#timeOut(nowMs);
-    else if (nowMs - this.#lastSentMs >= retryMs) this.#sendReadIndex(nowMs);
+    if (this.isWaiting && nowMs >= this.#deadlineMs) this.#timeOut(nowMs);
+    if (nowMs - this.#lastSentMs >= retryMs) this.resend(nowMs);
+  }
+
+  #startGroup(nowMs: number): void {
+    const group = this.#nextGroup;
+    this.#nextGroup = this.#idleGroups.pop() ?? new Group();
+    group.startMs = nowMs;
+    group.context = this.#context + 1;
+    this.#inFlight.push(group);
+    this.#inFlightBytes += group.length;
+    this.#sendReadIndex(nowMs);
+    this.#renewDeadline(nowMs);
+  }
+
+  /** Starts the timeout of all groups in flight, unless that of the oldest one is running. */
+  #renewDeadline(nowMs: number): void {
+    if (!this.isWaiting || this.#inFlight[0]!.context <= this.#deadlineContext) return;
+    this.#deadlineContext = this.#context;
+    this.#deadlineMs = nowMs + this.#options.timeoutMs;
+  }
+
+  /** Removes and returns the groups that were in flight once the request with `lastContext` had been sent. */
+  #takeGroups(lastContext: number): Group[] {
+    let count = 0;
+    for (const group of this.#inFlight) {
+      if (group.context > lastContext) break;
+      this.#inFlightBytes -= group.length;
+      count++;
+    }
+    return this.#inFlight.splice(0, count);
   }
 
   #sendReadIndex(nowMs: number): void {
@@ -166,8 +215,9 @@ export class ReadIndexQueue {
   #timeOut(nowMs: number): void {
     this.slowCount++;
     this.failedCount++;
-    this.#reject(this.#inFlightGroup.bytes, 0, this.#inFlightGroup.length, ErrTimeout);
-    this.#finish(nowMs, false);
+    const groups = this.#takeGroups(this.#deadlineContext);
+    for (const { bytes, length } of groups) this.#reject(bytes, 0, length, ErrTimeout);
+    this.#finish(groups, nowMs, false);
   }
 
   #reject(records: Uint8Array, start: number, end: number, reason: EtcdErrorClass): void {
@@ -178,12 +228,13 @@ export class ReadIndexQueue {
     }
   }
 
-  #finish(nowMs: number, isConfirmed: boolean): void {
-    const { startMs } = this.#inFlightGroup;
-    const confirmations = this.#inFlightGroup.confirmations.splice(0);
-    this.#inFlightGroup.clear();
-    this.#isInFlight = false;
+  #finish(groups: readonly Group[], nowMs: number, isConfirmed: boolean): void {
     this.flush(nowMs);
-    for (const done of confirmations) done(isConfirmed, startMs);
+    this.#renewDeadline(nowMs);
+    for (const group of groups) {
+      for (const done of group.confirmations) done(isConfirmed, group.startMs);
+      group.clear();
+      if (this.#idleGroups.length < idleGroupsMax) this.#idleGroups.push(group);
+    }
   }
 }

@@ -14,6 +14,7 @@
 import { bufferBytes, memoryBudget } from "../../platform/base/index.js";
 import type { ApplyProgress, AuthState } from "../../apply/index.js";
 import { hasFeature, type Config } from "../../platform/config/index.js";
+import type { LoopTimer } from "../../platform/native/index.js";
 import {
   ErrInvalidAuthToken,
   ErrRequestTooLarge,
@@ -69,6 +70,7 @@ interface RequestsOptions {
   /** Initial ReadIndex request context, which must differ each time the member starts. See `ReadIndexQueueOptions`. */
   readonly firstContext: number;
   readonly nowMs: () => number;
+  readonly createTimer: (callback: () => void) => LoopTimer;
   /** Called when `blocked` or `isSaturated` is no longer true. */
   readonly unblocked: () => void;
 }
@@ -89,6 +91,7 @@ export class Requests {
   checkingBytes = 0;
   readonly #options: RequestsOptions;
   readonly #builder: ProposalBuilder;
+  readonly #readTimer: LoopTimer;
   readonly #revokeGapMax: number;
   /** Whether a queued request depends on this leader's lease clock. */
   #hasLeaseDecision = false;
@@ -105,7 +108,13 @@ export class Requests {
     this.permissions = new Permissions(this.calls, this.callers);
     this.#builder = new ProposalBuilder(ids, this.callers, config.maxRequestBytes);
     this.proposals = new Proposals({ node: raft.node, pauses: options.pauses, waiters, replies, timeoutMs });
-    this.reads = new ReadIndexQueue({ node: raft.node, calls: this.calls, replies, timeoutMs, firstContext });
+    const timer = (this.#readTimer = options.createTimer(() => this.flush()));
+    this.reads = new ReadIndexQueue({ node: raft.node, calls: this.calls, replies, timer, timeoutMs, firstContext });
+  }
+
+  /** Frees the timer. Called when the member stops. */
+  close(): void {
+    this.#readTimer.close();
   }
 
   /**

@@ -123,6 +123,7 @@ test("a delayed ReadIndex retry does not make an etcd 3.6 leader confirm other r
     node: { read: (context) => void contexts.push(context) },
     calls: { send: () => {} },
     replies: { error: () => {} },
+    timer: { start: () => {}, stop: () => {} },
     timeoutMs: 7000,
     firstContext: 0,
   });
