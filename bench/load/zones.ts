@@ -4,22 +4,29 @@
  *
  *   node dist/bench/load/zones.js --round-trips=1,10,60 --seconds=2
  *
- * Prints the machine, and then a Markdown table of median latencies in milliseconds.
+ * Prints the machine, and then a Markdown table of median latencies in milliseconds. With --tail, the client instead
+ * sends 200 requests per second at random times, and the table has their 99th percentiles.
  */
 import { tmpdir } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { EtcdClient } from "../../src/client/index.js";
 import { kvRpc } from "../../src/proto/index.js";
 import { Cluster, type ClusterMember } from "../../test/support/index.js";
 import { DelayedNetwork } from "./delayed-network.js";
 import { describeMachine, machineText } from "./machine.js";
-import { median } from "./statistics.js";
+import { median, newHistogram, percentileMs, recordMs } from "./statistics.js";
 import { findImplementations, type Implementation } from "./system-under-test.js";
 
 const { values } = parseArgs({
-  options: { "round-trips": { type: "string", default: "1,10,60" }, seconds: { type: "string", default: "2" } },
+  options: {
+    "round-trips": { type: "string", default: "1,10,60" },
+    seconds: { type: "string", default: "2" },
+    tail: { type: "boolean" },
+  },
 });
 const durationMs = 1000 * Number(values.seconds);
+const tailRate = 200;
 const samplesMax = 2000;
 const warmUp = { rounds: 5, requests: 400 };
 const [key, value] = [Buffer.from("key"), Buffer.alloc(256, "v")];
@@ -33,11 +40,24 @@ const requests: readonly Request[] = [
   serializableGet,
 ];
 
-async function medianMs({ clientPort }: ClusterMember, request: Request): Promise<string> {
+async function openLoopP99Ms(send: () => Promise<unknown>): Promise<number> {
+  const latencies = newHistogram();
+  const sendOne = async (): Promise<void> => {
+    await delay(Math.random() * durationMs);
+    const startMs = performance.now();
+    await send();
+    recordMs(latencies, performance.now() - startMs);
+  };
+  await Promise.all(Array.from({ length: (tailRate * durationMs) / 1000 }, sendOne));
+  return percentileMs(latencies, 99);
+}
+
+async function latencyMs({ clientPort }: ClusterMember, request: Request): Promise<string> {
   const client = new EtcdClient({ endpoints: [`127.0.0.1:${clientPort}`] });
   try {
     for (let i = 0; i < warmUp.rounds; i++)
       await Promise.all(Array.from({ length: warmUp.requests }, () => request(client)));
+    if (values.tail === true) return (await openLoopP99Ms(() => request(client))).toFixed(1);
     const samples: number[] = [];
     for (const endMs = performance.now() + durationMs; performance.now() < endMs && samples.length < samplesMax;) {
       const startMs = performance.now();
@@ -63,7 +83,7 @@ async function measure({ name, command }: Implementation, roundTripMs: number): 
       const cells: string[] = [];
       for (const request of requests) {
         const isServed = name === "ours" || member !== learner || request === serializableGet;
-        cells.push(isServed ? await medianMs(member, request) : "rejected");
+        cells.push(isServed ? await latencyMs(member, request) : "rejected");
       }
       rows.push(cells);
     }

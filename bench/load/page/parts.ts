@@ -82,6 +82,7 @@ export const detailedParts: readonly Part[] = [
   feature("sick-members", 3, sickMemberRows),
   feature("sick-members-chart", 1, (options) => sickMemberRows(options, chartScenarios)),
   comparison("fair-lists", [server("fair-lists")]),
+  comparison("bystander", [server("bystander")]),
   comparison("startup", [server("content", "wal")]),
   comparison("restart", [server("restart"), cluster("join")]),
   comparison("access", [server("tls-puts", "tls-connect", "auth-calls", "auth-logins")]),

@@ -8,6 +8,7 @@ import type { Server } from "../server.js";
 import type { ServerCluster } from "../server-cluster.js";
 import type { ServerKind, GoalResult } from "../summary.js";
 import { accessWorkloads } from "./access-workloads.js";
+import { bystanderWorkload } from "./bystander-workload.js";
 import { failoverWorkloads } from "./failover-workloads.js";
 import { fairListsWorkload } from "./fair-lists-workload.js";
 import { gatewayWorkload } from "./gateway-workload.js";
@@ -37,6 +38,7 @@ export const serverWorkloads: readonly Workload<Server>[] = [
   ...largeWorkloads,
   sharedConnectionWorkload,
   fairListsWorkload,
+  bystanderWorkload,
   ...accessWorkloads,
   gatewayWorkload,
   smallKubernetesWorkload,

@@ -17,13 +17,17 @@ const eventIntervalMs = 20;
 /** The size to which grpc-go grows its flow-control windows. */
 export const windowBytes = 16 << 20;
 
-function open(session: ClientHttp2Session, method: string): ClientHttp2Stream {
+export function open(session: ClientHttp2Session, method: string): ClientHttp2Stream {
   const path = `/etcdserverpb.${method}`;
   return session.request({ ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers" });
 }
 
 /** Makes a KV call and returns the size of its response, which it does not decode. */
-export async function call(session: ClientHttp2Session, method: "Put" | "Range", request: JsonObject): Promise<number> {
+export async function call(
+  session: ClientHttp2Session,
+  method: "Put" | "Range" | "Txn",
+  request: JsonObject,
+): Promise<number> {
   const stream = open(session, `KV/${method}`);
   let bytes = 0;
   let status: unknown;
