@@ -167,6 +167,7 @@ export class ApplyLoop {
     const hasMoreMessages = this.#receiveMessages();
     this.#publishApplied();
     calls.work();
+    applier.lateResponses.work();
     watches.work();
     this.#sendReplies();
     watches.flush();
@@ -179,7 +180,7 @@ export class ApplyLoop {
     if (backend.isFull && !this.#full) this.#waitForCapacity();
     const hasEntries = this.#suspended || (this.#canApply && isReady(this.#queued[0]));
     if (!this.#hasPrefetchTimer && this.#queued[0]?.prefetch?.isPending === true) this.#limitPrefetchWait();
-    if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork) this.wake();
+    if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork || applier.lateResponses.hasWork) this.wake();
     else if ((this.#installing || this.#queued.length === 0) && applier.appliedIndex <= this.#commitLimit)
       this.#drained?.();
   }

@@ -42,11 +42,11 @@ import { AccessEvents } from "./leases/access-events.js";
 import { LeaseEvents } from "./leases/lease-events.js";
 import { Authorizer } from "./requests/authorizer.js";
 import { ApplyMetrics, type KvCounts } from "./requests/metrics.js";
-import { Calls } from "./calls.js";
+import { Calls, type CallsOptions } from "./calls.js";
 import { HeaderWriter } from "./requests/response.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-store.js";
 import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
-import { Watches } from "./watch/index.js";
+import { Watches, type WatchesOptions } from "./watch/index.js";
 import { scheduleRecordChecks } from "./maintenance/record-check.js";
 import { StateSampler } from "./maintenance/state-sampler.js";
 
@@ -96,6 +96,8 @@ interface ApplyDependencies {
 /** Overrides of thresholds. The simulation uses small ones so that they are reached. */
 export interface ApplyLimits {
   readonly applier?: Pick<ApplierOptions, "earlyReplyBytes" | "writeSlice">;
+  readonly calls?: Pick<CallsOptions, "readSlice" | "watchRequestsMax">;
+  readonly watches?: Pick<WatchesOptions, "removalsMax">;
   readonly checkpoints?: CheckpointLimits;
 }
 
@@ -223,6 +225,7 @@ export class ApplyThread {
     const installer = newInstaller(init, dependencies, { ...shared, applier, compactor, watches, rebuilds });
     const calls = new Calls({
       ...shared,
+      ...dependencies.limits?.calls,
       writes: applier,
       watches,
       compactor,
@@ -565,6 +568,7 @@ function newWatches(
 ): Watches {
   const { reply, replyInBulk, registry, after } = dependencies;
   return new Watches({
+    ...dependencies.limits?.watches,
     store,
     backend,
     authorizer,

@@ -8,9 +8,11 @@ import {
   decodeRangeResponse,
   decodeStatusResponse,
   decodeTxnResponse,
+  decodeWatchResponse,
   encodeHashKVRequest,
   encodeRangeRequest,
   encodeTxnRequest,
+  encodeWatchRequest,
   SortOrder,
   SortTarget,
   type RangeRequestInit,
@@ -357,4 +359,71 @@ test("the ranges and compares of one transaction share a slice", async () => {
   const response = decodeTxnResponse(reply!.message);
   assert.deepEqual([response.succeeded, response.responses.length], [true, 20]);
   assert.ok(turns >= (40 * 400) / 2 / 512, `${turns} turns`);
+});
+
+test("a long read-only transaction is sent in parts, and can be canceled between them", async () => {
+  const harness = await filledHarness(400);
+  const list = { request: { case: "requestRange", value: all } } as const;
+  const txn = { success: [list, list] };
+  harness.accept(callRecord(900, txnMethod, encodeTxnRequest(txn)));
+  while (harness.sentBatchBytesMax === 0) harness.calls.work();
+  harness.accept(callRecord(900, txnMethod, new Uint8Array(0), CallKind.Cancel));
+  assert.deepEqual(harness.finishReads(), []);
+  const { responses } = decodeTxnResponse(harness.readTxn(txn).message);
+  assert.ok(harness.sentBatchBytesMax < 300_000, `${harness.sentBatchBytesMax} bytes`);
+  const { kvs } = rangeOf(harness.range(all));
+  assert.deepEqual(
+    responses.map(({ response }) => (response!.value as RangeResponse).kvs),
+    [kvs, kvs],
+  );
+});
+
+const watchMethod = methods.indexOf("/etcdserverpb.Watch/Watch");
+
+/** Returns the records of a stream that creates watches with the IDs 1 to `count`. */
+function watchStream(callId: number, count: number, key = Buffer.from("k")): Uint8Array {
+  const requests = Array.from({ length: count }, (_, i) =>
+    encodeWatchRequest({ requestUnion: { case: "createRequest", value: { key, watchId: BigInt(i + 1) } } }),
+  );
+  const records = requests.map((request) => callRecord(callId, watchMethod, request, CallKind.Message));
+  return concat([callRecord(callId, watchMethod, new Uint8Array(0)), ...records]);
+}
+
+test("reads and other streams do not wait behind the requests of a watch stream, which stay in order", async () => {
+  const harness = await Harness.open();
+  harness.accept(
+    concat([watchStream(1, 2000), watchStream(2, 1), callRecord(3, rangeMethod, encodeRangeRequest(all))]),
+  );
+  assert.deepEqual([harness.takeReplies()[0]?.callId, harness.watches.watchers], [3, 128]);
+  harness.calls.beginTurn();
+  const cancel = encodeWatchRequest({ requestUnion: { case: "cancelRequest", value: { watchId: 2000n } } });
+  harness.accept(callRecord(1, watchMethod, cancel, CallKind.Message));
+  harness.finishReads();
+  harness.watches.flush();
+  const replies = harness.takeReplies();
+  assert.equal(
+    replies.findIndex(({ callId }) => callId === 2),
+    256,
+  );
+  assert.deepEqual(
+    replies.filter(({ callId }) => callId === 1).map(({ message }) => Number(decodeWatchResponse(message).watchId)),
+    [...Array.from({ length: 2000 }, (_, i) => i + 1), 2000],
+  );
+});
+
+test("waiting watch requests are limited in size, and end with their stream", async () => {
+  const harness = await Harness.open();
+  const key = Buffer.alloc(1 << 20);
+  harness.accept(watchStream(1, 128));
+  harness.accept(watchStream(2, 33, key));
+  harness.accept(watchStream(3, 33, key));
+  harness.accept(callRecord(2, watchMethod, new Uint8Array(0), CallKind.Cancel));
+  assert.equal(harness.calls.hasWork, false);
+  harness.accept(watchStream(4, 33, key));
+  harness.watches.flush();
+  const errors = harness.takeReplies().filter(({ text }) => text !== "");
+  assert.deepEqual(
+    errors.map(({ callId, text }) => [callId, text]),
+    [[3, "etcdserver: too many requests"]],
+  );
 });

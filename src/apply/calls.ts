@@ -42,7 +42,7 @@ import { ReplyPressure, type ReplyPressureOptions } from "./read/reply-pressure.
 import { respondWithUsage } from "./read/usage.js";
 import type { HeaderWriter } from "./requests/response.js";
 import { encodeMemberList, encodeStatus, encodeTenantList, type StatusSources } from "./maintenance/status.js";
-import type { Watches } from "./watch/index.js";
+import { WatchRequests, type Watches } from "./watch/index.js";
 import { loggedRequest, OpKind, RangeFields } from "../proto/index.js";
 
 /** Maximum number and total bytes of waiting calls. Further calls are rejected. */
@@ -114,7 +114,7 @@ const handlers: Readonly<Record<string, Handler>> = {
  */
 type SendReplies = (bytes: Uint8Array, length: number) => void;
 
-interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<PrefetcherOptions, "majorPageFaults"> {
+export interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<PrefetcherOptions, "majorPageFaults"> {
   readonly backend: Backend;
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;
@@ -135,6 +135,10 @@ interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<Prefetc
   readonly defragmenter: Defragmenter;
   /** Target size of a RangeStream message. */
   readonly streamMessageBytes?: number | undefined;
+  /** Overrides the work that a range or transaction does per time slice. */
+  readonly readSlice?: SliceLimits | undefined;
+  /** Overrides the number of watch requests that are handled per turn. */
+  readonly watchRequestsMax?: number;
   readonly clock: Clock;
   readonly warningApplyDurationMs: number;
   readonly logger: Logger;
@@ -206,6 +210,8 @@ export class Calls {
   readonly #range = new RangeFields();
   readonly #leaseLists: LeaseLists;
   readonly #leaseKeyLists: LeaseKeyLists;
+  readonly #watchRequests: WatchRequests;
+  readonly #readSlice: SliceLimits;
   #appliedIndex = 0;
   #turnCalls = 0;
   /** Number of call records (encoded requests and cancellations) that the last `#handleRecords` handled. */
@@ -214,6 +220,8 @@ export class Calls {
   constructor(options: CallsOptions) {
     this.#options = options;
     this.#handlers = options.methods.map((path) => handlers[path] ?? "unknown");
+    this.#readSlice = options.readSlice ?? slice;
+    this.#watchRequests = new WatchRequests(options.watches, options.watchRequestsMax);
     this.#pressure = new ReplyPressure(options);
     this.#waitingLongReads = new WaitingReads(this.#active, longReadsMax, this.#pressure);
     this.hashes = new Hashes(options);
@@ -245,7 +253,7 @@ export class Calls {
   get hasWork(): boolean {
     const { canStart } = this.#waitingLongReads;
     const isReading = this.#active.length > 0 || this.#streams.hasWork || this.#largeRanges.hasWork;
-    return this.#ready.length > 0 || canStart || isReading;
+    return this.#ready.length > 0 || canStart || isReading || this.#watchRequests.hasWork;
   }
 
   /**
@@ -274,6 +282,7 @@ export class Calls {
   /** Resets the work budget for a new iteration of the apply loop. */
   beginTurn(): void {
     this.#turnCalls = 0;
+    this.#watchRequests.beginTurn();
   }
 
   /** Serves the calls whose required index is applied, then advances each kind of long read by one time slice. */
@@ -287,6 +296,7 @@ export class Calls {
       this.#waitingCalls -= this.#handledCount;
       if (group.from === group.bytes.length) this.#ready.shift();
     }
+    this.#watchRequests.work();
     this.#stepLongRead();
     this.#stepStream();
     this.#largeRanges.work();
@@ -329,8 +339,7 @@ export class Calls {
   }
 
   /**
-   * Handles a record from the network front end that does not start a call: a cancellation, a request on a watch
-   * stream, or a Writable notification (the client can accept more data).
+   * Handles a record from the network front end that does not start a call: a cancellation or a Writable notification (the client can accept more data).
    */
   #handleControlRecord(): void {
     if (this.#records.kind === CallKind.Cancel) this.#cancel(this.#records.callId);
@@ -348,10 +357,14 @@ export class Calls {
     this.#options.header.raftTerm = header.raftTerm;
     records.reset(bytes, end, from);
     while (this.#hasTurnBudget && records.next()) {
-      this.#turnCalls++;
-      this.#handledCount++;
-      if (records.kind === CallKind.Call) this.#handleCall(header);
-      else this.#handleControlRecord();
+      if (records.kind === CallKind.Message && this.#handlers[records.method] === "watch") {
+        this.#handledCount += this.#watchRequests.accept(records, end);
+      } else {
+        this.#turnCalls++;
+        this.#handledCount++;
+        if (records.kind === CallKind.Call) this.#handleCall(header);
+        else this.#handleControlRecord();
+      }
       from = records.recordEnd;
     }
     return from;
@@ -485,7 +498,7 @@ export class Calls {
     const startedAt = this.#options.clock.now();
     if (!call.start(method, callId, bytes, start, end, this.#options.authorizer)) {
       const isLargeRange = this.#largeRanges.shouldHandle(call.estimatedFullRecords);
-      if (isLargeRange || !call.step(this.#pressure.isActive ? shortSlice : slice)) {
+      if (isLargeRange || !call.step(this.#pressure.isActive ? shortSlice : this.#readSlice)) {
         call.abandon();
         const authRevision = this.#authRevision;
         const request = copyOf(bytes, start, end);
@@ -549,22 +562,25 @@ export class Calls {
     // As in etcd, permissions are not rechecked mid-read. If the auth revision changed, fail so that the client
     // retries.
     if (read.authRevision !== 0 && read.authRevision !== this.#options.auth.revision) call.reject(ErrAuthOldRevision);
-    else if (!call.step(slice)) {
+    else if (!call.step(this.#readSlice)) {
       this.#active.push(active);
-      return;
+      return this.#send(call.replies);
     }
-    this.#recordRead(read, call, call.replies.length, read.request);
-    this.#options.send(call.replies.bytes, call.replies.length);
-    call.replies.clear();
+    this.#recordRead(read, call, call.responseBytes, read.request);
+    this.#send(call.replies);
+    call.release();
     this.#idle.push(call);
+  }
+
+  #send(replies: ReplyBatchWriter): void {
+    if (replies.length === 0) return;
+    this.#options.send(replies.bytes, replies.length);
+    replies.clear();
   }
 
   /** Advances the RangeStream message being built by one time slice, and sends it if it is complete. */
   #stepStream(): void {
-    const { writer } = this.#streams;
-    if (!this.#streams.work(slice)) return;
-    this.#options.send(writer.bytes, writer.length);
-    writer.clear();
+    if (this.#streams.work(slice)) this.#send(this.#streams.writer);
   }
 
   #activate(): void {
@@ -575,8 +591,7 @@ export class Calls {
         this.#active.push({ callId: read.callId, connectionId: read.connectionId, read, call });
         continue;
       }
-      this.#options.send(call.replies.bytes, call.replies.length);
-      call.replies.clear();
+      this.#send(call.replies);
       this.#idle.push(call);
     }
   }
@@ -594,6 +609,7 @@ export class Calls {
   #cancel(callId: number): void {
     this.#prefetching.delete(callId);
     this.#options.writes.cancel(callId);
+    this.#watchRequests.cancel(callId);
     this.#options.watches.cancel(callId);
     this.#streams.cancel(callId);
     this.#leaseKeyLists.cancel(callId);
@@ -602,7 +618,7 @@ export class Calls {
     const call = this.#active.remove(callId)?.call;
     if (call === undefined) return;
     call.abandon();
-    call.replies.clear();
+    call.release();
     this.#idle.push(call);
   }
 }

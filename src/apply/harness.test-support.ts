@@ -12,7 +12,7 @@ import {
   silentLogger,
   type Logger,
 } from "../platform/base/index.js";
-import { callRecord, parseReplies, type Reply } from "../platform/native/batches.test-support.js";
+import { callRecord, parseReplies, ReplyJoiner, type Reply } from "../platform/native/batches.test-support.js";
 import { AuthStore } from "../state/auth/index.js";
 import { LeaseTable } from "../state/lease/index.js";
 import { MembershipStore } from "../state/membership/index.js";
@@ -84,6 +84,7 @@ export interface HarnessOptions {
   readonly majorPageFaults?: () => number;
   readonly responseBytesMax?: number;
   readonly writeSlice?: SliceLimits;
+  readonly readSlice?: SliceLimits;
   /** Returns the bytes of replies that clients have not read yet. */
   readonly pendingReplyBytes?: () => number;
 }
@@ -121,9 +122,18 @@ export class Harness {
   /** Called between the time slices of an entry that takes several to apply. `turns` counts these calls. */
   betweenSlices: () => void = () => {};
   turns = 0;
+  /** If false, `applyEntries` returns as soon as the entries are applied. */
+  finishesLateResponses = true;
   /** Number of times that asynchronous reads, such as lease listings, have yielded between time slices. */
   pauses = 0;
   #nextCall = 1;
+  /** Size of the largest batch in which `sent` has arrived. */
+  sentBatchBytesMax = 0;
+  readonly #joiner = new ReplyJoiner();
+  readonly #send = (bytes: Uint8Array, length: number): void => {
+    this.sentBatchBytesMax = Math.max(this.sentBatchBytesMax, length);
+    this.sent.push(...this.#joiner.parse(bytes, length));
+  };
 
   static async open(options: HarnessOptions = {}): Promise<Harness> {
     const backend = options.backend ?? new MemoryBackend();
@@ -193,7 +203,7 @@ export class Harness {
     this.applier = new Applier({
       ...shared,
       compactor: this.compactor,
-      send: (bytes, length) => this.sent.push(...parseReplies(bytes, length)),
+      send: this.#send,
       warningApplyDurationMs: options.slowLogger === undefined ? 100 : -1,
       responseBytesMax: options.responseBytesMax,
       writeSlice: options.writeSlice,
@@ -204,7 +214,7 @@ export class Harness {
       ...shared,
       counts: this.applier.counts,
       header: new HeaderWriter(clusterId, memberId),
-      send: (bytes, length) => this.sent.push(...parseReplies(bytes, length)),
+      send: this.#send,
       wake: () => {},
       prng: new SeededPrng(1),
       registry: this.registry,
@@ -226,6 +236,7 @@ export class Harness {
         reportProgress: () => {},
         logger: silentLogger,
       }),
+      readSlice: options.readSlice,
       streamMessageBytes: options.streamMessageBytes,
       pendingReplyBytes: options.pendingReplyBytes,
       majorPageFaults: options.majorPageFaults,
@@ -235,7 +246,7 @@ export class Harness {
       counts: this.applier.counts,
       warningApplyDurationMs: options.slowLogger === undefined ? 1e9 : -1,
       logger: options.slowLogger ?? silentLogger,
-      send: (bytes, length) => this.sent.push(...parseReplies(bytes, length)),
+      send: this.#send,
       post: (event) => this.events.push(event),
       wake: () => {},
       yield: () => {
@@ -265,6 +276,7 @@ export class Harness {
       bytes: concat(entries),
     });
     this.applyBatch(batch, callIds);
+    if (this.finishesLateResponses) this.finishLateResponses();
     this.calls.applied(this.applier.appliedIndex);
     return this.takeReplies();
   }
@@ -275,8 +287,13 @@ export class Harness {
     let done = this.applier.apply(this.#message);
     for (; !done; this.turns++) {
       this.betweenSlices();
+      this.applier.lateResponses.work();
       done = this.applier.resume();
     }
+  }
+
+  finishLateResponses(): void {
+    for (; this.applier.lateResponses.hasWork; this.turns++) this.applier.lateResponses.work();
   }
 
   /** Applies one request and returns its response. */

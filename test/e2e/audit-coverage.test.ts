@@ -186,3 +186,20 @@ test("calls that are in flight at shutdown are logged, over gRPC and JSON", asyn
   assert.deepEqual(new Set(locks.map(({ request }) => request["lease"])), new Set(["1", "2", "3"]));
   assert.equal(locks.length, 3);
 });
+
+test("a transaction that responds in parts arrives whole, and is logged with its revision", async (t) => {
+  const { member, path } = await start(t);
+  // A part that starts within these values can look like a header with revision 99.
+  const value = base64(Buffer.alloc(300_000, Uint8Array.of(0x0a, 2, 0x18, 99)));
+  for (let i = 0; i < 8; i++) await callAt(member.port, "KV/Put", { key: base64(`/list/${i}`), value });
+  const list = { request_range: { key: base64("/list/"), range_end: base64("/list0") } };
+  const txn = { success: [putOp("/secret/a"), list] };
+  const overGrpc = JSON.stringify(await callAt(member.port, "KV/Txn", txn));
+  assert.equal((await waitForLine(path, ({ method }) => method.endsWith("Txn"))).revision, 10);
+  const url = `http://127.0.0.1:${member.port}/v3/kv/txn`;
+  const overJson = await (await fetch(url, { method: "POST", body: JSON.stringify(txn) })).text();
+  for (const text of [overGrpc, overJson]) {
+    assert.equal(text.split(value).length - 1, 8);
+    assert.match(text, /"responses":\[\{"response_put"/);
+  }
+});

@@ -6,7 +6,7 @@
 import { callRecord } from "../../src/api/grpc/call-record.test-support.js";
 import { servedMethods } from "../../src/api/grpc/index.js";
 import type { EntryBatch } from "../../src/platform/base/index.js";
-import { parseReplies, type Reply } from "../../src/platform/native/batches.test-support.js";
+import { ReplyJoiner, type Reply } from "../../src/platform/native/batches.test-support.js";
 import { CallFlag, CallKind, MetadataTag, ReplyKind } from "../../src/platform/native/index.js";
 import { kvRpc, leaseRpc } from "../../src/proto/index.js";
 import type { MemberProcess } from "./process.js";
@@ -55,6 +55,7 @@ export class SimulatedEdge {
   readonly #unread: { readonly record: Uint8Array; readonly starts?: ServerCall }[] = [
     { record: callRecord(0, nothing, 0, CallKind.Connect, "root", MetadataTag.CommonName) },
   ];
+  readonly #replies = new ReplyJoiner();
   #nextCallId = 1;
   #isWoken = false;
   #isOffline = false;
@@ -163,7 +164,7 @@ export class SimulatedEdge {
   }
 
   readonly sendReplies = (bytes: Uint8Array, length: number): void => {
-    for (const reply of parseReplies(bytes, length)) if (reply.kind !== ReplyKind.GoAway) this.#deliver(reply);
+    for (const reply of this.#replies.parse(bytes, length)) if (reply.kind !== ReplyKind.GoAway) this.#deliver(reply);
   };
 
   #deliver(reply: Reply): void {

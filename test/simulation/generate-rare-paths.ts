@@ -38,9 +38,14 @@ function withSmallApplyLimits(scenario: Scenario): Scenario {
     ...(random.oneIn(2) && { earlyReplyBytes: random.pick([1, 100]) }),
     ...(random.oneIn(3) && { writeSlice: { keys: 1, bytes: 16 } }),
   };
+  const slices = new Random(scenario.seed, 184);
+  const calls = {
+    ...(slices.oneIn(3) && { readSlice: { keys: 1, bytes: 64 } }),
+    ...(slices.oneIn(2) && { watchRequestsMax: 1 }),
+  };
   return {
     ...scenario,
-    applyLimits: { applier },
+    applyLimits: { applier, calls, ...(slices.oneIn(2) && { watches: { removalsMax: 1 } }) },
     ...(random.oneIn(4) && { mailboxBytes: random.pick([256, 1024]) }),
     ...(random.oneIn(6) && { unflushedEntriesMax: random.pick([3, 10]) }),
   };

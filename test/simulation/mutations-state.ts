@@ -108,14 +108,7 @@ const leases: readonly Mutation[] = [
   {
     name: "a revoked lease's last key is not deleted",
     rule: "revoking a lease deletes all of its keys",
-    edits: [
-      edit(
-        "apply/write/lease-writer",
-        "Math.min(this.#deleted + keysMax, this.#keys.length);",
-        "this.#keys.length - 1;",
-      ),
-      edit("apply/write/lease-writer", "if (end < this.#keys.length)\n            return false;", ""),
-    ],
+    edits: [edit("state/lease/attached-keys", "i < items.length;", "i < items.length - 1;")],
   },
   {
     name: "a key overwritten without a lease stays attached",

@@ -60,6 +60,11 @@ const hostMutations: readonly Mutation[] = [
     edits: [edit("server/requests/read-index", "this.#takeGroups(context)", "this.#takeGroups(Infinity)")],
   },
   {
+    name: "a late range reads the current revision",
+    rule: "a range that is read after its transaction sees no later write",
+    edits: [edit("apply/write/late-responses", "this.#fields, revision, 0,", "this.#fields, 0, 0,")],
+  },
+  {
     name: "read does not wait for apply",
     rule: "a read is served only once its index is applied",
     edits: [edit("apply/calls", "if (header.minAppliedIndex > this.#appliedIndex) {", "if (false) {")],

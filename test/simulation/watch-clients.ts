@@ -161,8 +161,16 @@ class WatchClient {
     this.#world.timeline.after(this.#world.netRandom.around(50), () => this.open());
   }
 
+  /** Closes the stream with several watchers, which the member then removes over several turns. */
+  #abandon(stream: StreamCall): void {
+    this.#stream = null;
+    for (let i = 0; i < 4; i++) stream.send(encodeWatchRequest(this.#createRequest()));
+    this.#world.timeline.after(this.#world.netRandom.around(5), () => stream.close());
+  }
+
   #cancel(): void {
-    if (this.#created) {
+    if (this.#stream !== null && this.#world.scenario.applyLimits?.watches !== undefined) this.#abandon(this.#stream);
+    else if (this.#created) {
       const value = { watchId: this.#watchId };
       this.#stream?.send(encodeWatchRequest({ requestUnion: { case: "cancelRequest", value } }));
     }

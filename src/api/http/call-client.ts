@@ -15,6 +15,7 @@ import {
   callHeaderBytes,
   gatewayCallBit,
   MetadataTag,
+  PartCode,
   ReplyKind,
 } from "../../platform/native/index.js";
 import { GatewayLoad, originMetadata } from "../load/gateway-load.js";
@@ -265,11 +266,12 @@ export class CallClient {
     if (!state) {
       // Like the edge, send a cancellation if the sender would otherwise keep responding to a call that no longer
       // exists.
-      const hasMore = kind === ReplyKind.Part ? code === 0 : isStreamMessage && code === 1;
+      const hasMore = kind === ReplyKind.Part ? code !== PartCode.Discard : isStreamMessage && code === 1;
       if (hasMore && !this.#closed) this.#append(id, CallKind.Cancel, cancelOf(0));
       return;
     }
     const messageEnd = at + 16 + view.getUint32(at + 12, true);
+    if (kind === ReplyKind.Part && code === PartCode.Summary) return;
     if (kind === ReplyKind.Part) return bufferPart(state, bytes.subarray(at + 16, messageEnd), code === 1);
     if (kind !== ReplyKind.End) {
       let message = bytes.subarray(at + 16, messageEnd);

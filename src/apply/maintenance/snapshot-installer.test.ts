@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOf, SerialQueue, silentLogger } from "../../platform/base/index.js";
 import { crc32c } from "../../platform/native/index.js";
-import { AlarmAction, AlarmType, type InternalRaftRequestInit } from "../../proto/index.js";
+import { AlarmAction, AlarmType, encodeInternalRaftRequest, type InternalRaftRequestInit } from "../../proto/index.js";
 import { MemoryBackend } from "../../storage/backend/index.js";
 import { MvccStore, RevisionStatus } from "../../storage/mvcc/index.js";
 import { readLeaseEvents } from "../leases/lease-events.js";
@@ -221,4 +221,16 @@ test("startup repeats an installation only if it was interrupted", async () => {
   assert.equal(backend.consistentIndex, mark.index);
   const store = await MvccStore.open({ backend, yield: yieldTurn, crc32c });
   assert.equal(store.currentRevision, leader.store.currentRevision);
+});
+
+test("a snapshot waits for the ranges of applied transactions, whose revisions it may have compacted", async () => {
+  const { follower, installer } = await pair(100);
+  const success = Array.from({ length: 20 }, () => ({ request: { case: "requestRange" as const, value: range } }));
+  follower.finishesLateResponses = false;
+  follower.applyEntries([encodeInternalRaftRequest({ txn: { success }, header: { ID: 77n } })], [9]);
+  const installed = installer.install(mark);
+  for (let i = 0; i < 100; i++) await yieldTurn();
+  follower.finishLateResponses();
+  assert.equal(follower.takeReplies()[0]!.code, 0);
+  await installed;
 });

@@ -21,6 +21,7 @@ import {
 } from "../../storage/mvcc/index.js";
 import { emptyRecordView } from "../../storage/backend/index.js";
 import { writeDelimited, writeWithoutValue } from "../requests/response.js";
+import type { Gap, SplicedResponse } from "../requests/spliced-response.js";
 import { RecordSorter } from "./record-sorter.js";
 
 const kvsTag = 0x12;
@@ -46,6 +47,7 @@ export class RangeReader implements RangeSink {
     keysOnly: false,
   };
   readonly #writer: ReplyBatchWriter;
+  #start = 0;
   #at = 0;
   #endMax = 0;
   #overflowed = false;
@@ -90,13 +92,25 @@ export class RangeReader implements RangeSink {
     return this.#written;
   }
 
+  /** Number of keys in the range. Valid once the response is complete. */
+  get count(): number {
+    return this.#complete ? this.#written : this.#scan.count;
+  }
+
+  /** Moves what has been written into a gap of `response`, by default one at the offset where the range began. */
+  moveTo(response: SplicedResponse, gap: Gap = response.gapAt(this.#start)): void {
+    response.fill(gap, this.#writer.bytes, this.#start, this.#at);
+    this.#endMax -= this.#at - this.#start;
+    this.#at = this.#start;
+  }
+
   /**
    * Starts the range at the request's revision, or at `latest` if it has none. If the status is not Ok, there is
    * nothing to read. The response is written at offset `at` of the writer's bytes, after its header, and must not
    * extend beyond `endMax`.
    */
   start(fields: RangeFields, latest: number, at: number, endMax: number): RevisionStatus {
-    this.#at = at;
+    this.#start = this.#at = at;
     this.#endMax = endMax;
     this.#overflowed = false;
     if (fields.singleKey && !fields.countOnly && !fields.keysOnly && !fields.hasRevisionFilters) {

@@ -1,7 +1,8 @@
 /**
  * One read that is served in time slices: a Range or a read-only transaction. It writes into the response batch that it
  * is given. The first time slice usually writes into the batch shared by the current apply loop iteration. A read that
- * needs more time slices is restarted, and then continued, with its own batch.
+ * needs more time slices is restarted, and then continued, with its own batch. The owner must send and clear that batch
+ * whenever it holds a record, because a long transaction responds in parts.
  */
 import { ErrFutureRevision, type EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
@@ -42,6 +43,9 @@ export class ReadCall {
   #callId = 0;
   #rejected = false;
   #isDenied = false;
+  #responseStart = 0;
+  /** True once the response is complete, if it is written in parts. No record of `replies` is open then. */
+  #isInParts = false;
   // The request, and the compact revision when the read started. Kept in case the read has to restart.
   #bytes: Uint8Array = new Uint8Array(0);
   #requestStart = 0;
@@ -63,6 +67,10 @@ export class ReadCall {
   get ranges(): number {
     if (this.#isDenied) return 0;
     return this.#method === ReadMethod.Txn ? this.#txn.ranges : 1;
+  }
+  /** Size of the response, if it has its own batch. */
+  get responseBytes(): number {
+    return this.#isInParts ? this.#txn.response.size : this.replies.length;
   }
   /** Whether the response is an error. */
   get rejected(): boolean {
@@ -90,6 +98,8 @@ export class ReadCall {
     this.#requestEnd = end;
     this.#compactRevision = this.#store.compactRevision;
     const at = this.replies.begin(callId, ReplyKind.MessageAndEnd, headerBytesMax);
+    this.#responseStart = at;
+    this.#isInParts = false;
     const endMax = at + responseBytesMax;
     if (method === ReadMethod.Range) this.#fields.read(bytes, start, end);
     const denial = authorizer === null ? null : this.#authorize(authorizer);
@@ -131,6 +141,7 @@ export class ReadCall {
    * the response header writer.
    */
   step(limits: SliceLimits): boolean {
+    if (this.#isInParts) return this.#txn.response.writePart(this.replies, this.#callId, limits.bytes);
     const isTxn = this.#method === ReadMethod.Txn;
     if (this.#isCompacted) {
       this.abandon();
@@ -141,7 +152,11 @@ export class ReadCall {
       this.reject(this.#txn.rejection);
       return true;
     }
-    return this.#end(isTxn ? this.#txn.at : this.#range.at);
+    if (!isTxn) return this.#end(this.#range.at);
+    if (this.#overflowed || !this.#txn.response.hasGaps) return this.#end(this.#txn.at);
+    this.#txn.response.detach(this.replies, this.#responseStart, this.#txn.at);
+    this.#isInParts = true;
+    return false;
   }
 
   /**
@@ -156,7 +171,13 @@ export class ReadCall {
 
   /** Discards the partial response. The read may be started again. */
   abandon(): void {
-    this.replies.abandon();
+    if (!this.#isInParts) this.replies.abandon();
+  }
+
+  /** Frees the memory of a read that had its own batch, and has ended. */
+  release(): void {
+    this.replies.clear();
+    this.#txn.response = this.#txn.response.renewed();
   }
 
   get #overflowed(): boolean {
@@ -166,7 +187,7 @@ export class ReadCall {
   /** Fails the read in progress with an error. */
   reject(rejection: EtcdErrorClass): void {
     this.#rejected = true;
-    this.replies.abandon();
+    this.abandon();
     this.replies.status(this.#callId, rejection.code, rejection.message);
   }
 

@@ -2,13 +2,14 @@
  * Serves a read-only transaction in time slices, at the revision that is current when it starts. Such a transaction has
  * no nested transactions: all operations in both branches are ranges.
  *
- *   start → step until true; then either `rejection` is set, or the response ends at `at`
+ *   start → step until true; then either `rejection` is set, or the response ends at `at`, and may have gaps
  */
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { CompareEvaluator } from "./compare.js";
 import { RangeReader } from "./range-reader.js";
+import { SplicedResponse } from "../requests/spliced-response.js";
 import { Slice } from "../requests/slice.js";
 import {
   closeDelimited,
@@ -50,6 +51,8 @@ export class TxnReader {
   #overflowed = false;
   /** Number of ranges read, including compares. */
   ranges = 0;
+  /** Takes the range that is being read whenever a time slice ends. */
+  response = new SplicedResponse();
 
   constructor(store: MvccStore, writer: ReplyBatchWriter, header: HeaderWriter) {
     this.#store = store;
@@ -92,6 +95,7 @@ export class TxnReader {
     this.#rejection = null;
     this.#overflowed = false;
     this.ranges = 0;
+    this.response = this.response.renewed();
     this.#cursor.reset(bytes, start, end);
   }
 
@@ -190,11 +194,13 @@ export class TxnReader {
     const done = this.#range.step(slice);
     slice.keys -= this.#range.workDone;
     slice.bytes -= this.#range.at - this.#at;
+    if (!done || slice.isUsedUp) this.#range.moveTo(this.response);
     this.#at = this.#range.at;
     this.#overflowed = this.#range.overflowed;
     if (!done) return false;
-    this.#at = closeDelimited(this.#writer, this.#variantStart, this.#at);
-    this.#at = closeDelimited(this.#writer, this.#opStart, this.#at);
+    this.response.keys += this.#range.count;
+    this.#at = this.response.closeField(this.#writer, this.#variantStart, this.#at);
+    this.#at = this.response.closeField(this.#writer, this.#opStart, this.#at);
     this.#busy = false;
     if (this.#overflowed) this.#phase = Phase.Done;
     return true;
@@ -202,6 +208,7 @@ export class TxnReader {
 
   #beginOp(): void {
     this.#readOp();
+    this.response.operations++;
     this.#opStart = openDelimited(this.#writer, this.#at, TxnTag.Failure);
     if (this.#op.kind !== OpKind.Range) {
       this.#at = closeDelimited(this.#writer, this.#opStart, this.#opStart);
@@ -211,7 +218,8 @@ export class TxnReader {
     this.ranges++;
     this.#writer.ensure(this.#variantStart + nestedHeaderBytesMax);
     const at = writeNestedHeader(this.#revision, this.#writer.bytes, this.#variantStart);
-    const rejection = revisionError(this.#range.start(this.#fields, this.#revision, at, this.#endMax));
+    const endMax = this.#endMax - this.response.gapBytes;
+    const rejection = revisionError(this.#range.start(this.#fields, this.#revision, at, endMax));
     if (rejection !== null) return this.#reject(rejection);
     this.#busy = true;
   }

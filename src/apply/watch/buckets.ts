@@ -51,6 +51,15 @@ export class Buckets {
     if (--this.#size === 0) this.#heads.clear();
   }
 
+  /** Removes and returns some watcher. The table must not be empty. */
+  pop(): Watcher {
+    const heads = this.#heads;
+    while (heads.get(heads.length - 1) === none) heads.dropLast();
+    const watcher = heads.get(heads.length - 1);
+    this.delete(watcher);
+    return watcher;
+  }
+
   /** Replaces `watcher` with `other`, which must have the same hash. */
   replace(watcher: Watcher, other: Watcher): void {
     if (this.#links.hash(other) !== this.#links.hash(watcher))

@@ -23,6 +23,10 @@ export class Column {
     chunk[at & chunkMask] = value;
   }
 
+  dropLast(): void {
+    this.#length--;
+  }
+
   get(at: number): number {
     return this.#chunks[at >>> chunkBits]![at & chunkMask]!;
   }

@@ -10,4 +10,5 @@
  *   watches.work();                         // one slice of catch-up
  *   watches.flush();                        // sends the turn's responses
  */
-export { Watches } from "./watches.js";
+export { WatchRequests } from "./watch-requests.js";
+export { Watches, type WatchesOptions } from "./watches.js";

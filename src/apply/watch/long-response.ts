@@ -122,12 +122,17 @@ export class LongResponse {
     return true;
   }
 
-  /** Drops the response if it is for this watcher. Called when the watcher is canceled or its stream closes. */
+  /** Drops the response if it is for this watcher. Called when the watcher is canceled. */
   drop(watcher: Watcher): void {
     if (watcher !== this.#watcher) return;
     this.#isDropped = true;
     this.#watcher = none;
     if (this.#next !== this.#from) this.#responses.dropParts(this.#watchers.stream(watcher));
+  }
+
+  /** Drops the response if it is for this stream. */
+  dropStream(stream: WatchStream): void {
+    if (this.#watcher !== none && this.#watchers.stream(this.#watcher) === stream) this.drop(this.#watcher);
   }
 
   #advance(): boolean {

@@ -106,6 +106,7 @@ export class WatchResponses {
 
   /** Returns true if events may be sent to the stream now. Otherwise the stream is said to be blocked. */
   maySend(stream: WatchStream): boolean {
+    if (stream.isClosed) return false;
     return !stream.writableRequested || (stream.unreadBytes < streamBytesMax && !this.isFull);
   }
 
@@ -119,6 +120,7 @@ export class WatchResponses {
   }
 
   sendControl(stream: WatchStream, response: ControlResponse): void {
+    if (stream.isClosed) return;
     const { revision, watchId, created, canceled, compactRevision = 0, cancelReason = "" } = response;
     const writer = this.#writer;
     const sizeMax = headBytesMax + 11 + cancelReason.length * 3;

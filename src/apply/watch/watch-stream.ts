@@ -18,6 +18,8 @@ export class WatchStream {
   readonly watchers: Buckets;
   /** Watchers that are paused until the client has read what it was sent, longest-waiting first. */
   readonly held = emptyList();
+  /** True once the call has ended. Its watchers remain for some turns, but nothing is sent to them. */
+  isClosed = false;
   #nextId = 0n;
   /**
    * True while the stream waits for a Writable record, by which the network front end reports that the stream's send

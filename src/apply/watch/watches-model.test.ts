@@ -345,6 +345,7 @@ for (const seed of seeds) {
     run.finish();
     assert.ok(run.progressSeen > 0 && run.compactedSeen > 0 && run.watches.length > 50);
     for (const callId of [...harness.clients.keys()]) harness.close(callId);
+    harness.turn();
     const { streams, watchers, slowWatchers, pendingEvents } = harness.watches;
     assert.deepEqual({ streams, watchers, slowWatchers }, { streams: 0, watchers: 0, slowWatchers: 0 });
     harness.turn();

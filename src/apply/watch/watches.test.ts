@@ -526,6 +526,7 @@ test("metrics report streams, watchers, slow watchers and events sent", async ()
   assert.equal(line("slow_watcher_total"), "0");
   assert.equal(line("events_total"), "1");
   harness.close(1);
+  harness.turn();
   assert.equal(line("watch_stream_total"), "0");
   assert.equal(line("watcher_total"), "0");
 });
@@ -619,4 +620,22 @@ test("held watches are released even if those before them are canceled, or do no
   harness.settle();
   assert.equal(eventsOf(client.responses).length, 600);
   assert.equal(harness.watches.slowWatchers, 0);
+});
+
+test("the watchers of a closed stream are removed in slices, and are sent nothing in the meantime", async () => {
+  const { harness } = await open();
+  harness.put("a");
+  harness.compact(harness.put("a"));
+  for (let i = 0; i < 3000; i++) harness.create(1, { key: "a", startRevision: i % 4 });
+  harness.watches.flush();
+  harness.close(1);
+  const successor = harness.open(1);
+  for (const remaining of [3000 - 1024, 3000 - 2048, 0]) {
+    assert.ok(harness.watches.hasWork);
+    harness.put("a");
+    harness.turn();
+    assert.equal(harness.watches.watchers, remaining);
+  }
+  harness.settle();
+  assert.deepEqual([successor.responses, harness.watches.slowWatchers], [[], 0]);
 });

@@ -35,7 +35,7 @@ import { WatchStream } from "./watch-stream.js";
 import { WatcherState, WatcherTable } from "./watcher-table.js";
 import { none, watchIdOf, type Watcher } from "./watcher.js";
 import { tooLargeError } from "../requests/errors.js";
-import type { Clock, Prng } from "../../platform/base/index.js";
+import { Fifo, type Clock, type Prng } from "../../platform/base/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
@@ -54,8 +54,10 @@ const controlBytesMax = 1 << 20;
  * writer's buffer size, so that the next response does not force the buffer to grow.
  */
 const flushBytes = 960 << 10;
+/** Maximum number of watchers of closed streams that a turn removes, which takes under a millisecond. */
+const turnRemovalsMax = 1024;
 
-interface WatchesOptions extends Pick<PrefetcherOptions, "majorPageFaults"> {
+export interface WatchesOptions extends Pick<PrefetcherOptions, "majorPageFaults"> {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly authorizer: Authorizer;
@@ -77,6 +79,8 @@ interface WatchesOptions extends Pick<PrefetcherOptions, "majorPageFaults"> {
    * tests.
    */
   readonly longLimits?: LongLimits | undefined;
+  /** Overrides the number of watchers of closed streams that a turn removes. */
+  readonly removalsMax?: number | undefined;
 }
 
 export class Watches {
@@ -91,6 +95,8 @@ export class Watches {
   readonly #synced: SyncedWatchers;
   readonly #catchUps: CatchUps;
   readonly #longResponse: LongResponse;
+  /** Closed streams whose watchers have not all been removed. */
+  readonly #closed = new Fifo<WatchStream>();
   #compactedCount = 0;
 
   constructor(options: WatchesOptions) {
@@ -151,9 +157,9 @@ export class Watches {
     this.#options.header.raftTerm = term;
   }
 
-  /** Whether unsynced watchers have catch-up work left, so that the apply loop must run again. */
+  /** Whether watchers have yet to catch up or to be removed, so that the apply loop must run again. */
   get hasWork(): boolean {
-    return this.#catchUps.hasWork;
+    return this.#catchUps.hasWork || this.#closed.length > 0;
   }
 
   /** The first revision that compaction must keep for watchers. See `CatchUps.firstUnread`. */
@@ -170,8 +176,9 @@ export class Watches {
     this.#synced.beginTurn();
   }
 
-  /** Replays history to unsynced watchers for one time slice. */
+  /** Removes the watchers of closed streams, and replays history to unsynced ones, for one time slice each. */
   work(): void {
+    this.#removeClosed();
     this.#catchUps.work();
   }
 
@@ -202,6 +209,12 @@ export class Watches {
   cancel(callId: number): void {
     const stream = this.#streams.get(callId);
     if (stream !== undefined) this.#close(stream);
+  }
+
+  /** Ends a stream whose requests cannot be queued. */
+  endOverloaded(callId: number): void {
+    const stream = this.#streams.get(callId);
+    if (stream !== undefined) this.#end(stream, ErrTooManyRequests);
   }
 
   /**
@@ -247,8 +260,19 @@ export class Watches {
     this.#responses.streams = this.#streams.size;
     this.#responses.markRead(stream);
     this.#progress.delete(stream);
-    for (const watcher of stream.watchers.all()) this.#remove(watcher);
-    this.#watchers.removeStream(stream);
+    this.#longResponse.dropStream(stream);
+    stream.isClosed = true;
+    this.#closed.push(stream);
+  }
+
+  #removeClosed(): void {
+    for (let left = this.#options.removalsMax ?? turnRemovalsMax; left > 0 && this.#closed.length > 0; left--) {
+      const stream = this.#closed.first!;
+      if (stream.watchers.size > 0) this.#remove(stream.watchers.pop());
+      if (stream.watchers.size > 0) continue;
+      this.#watchers.removeStream(stream);
+      this.#closed.dropFirst();
+    }
   }
 
   /** Stops a watcher and frees its handle. The caller must remove it from the stream's ID table. */

@@ -243,7 +243,8 @@ test(`responses to random requests match the model (seed ${seed})`, async () => 
 test("the smallest slices yield the same responses, and reads between slices see the previous state", async () => {
   const model = new Model();
   model.leases.add(lease);
-  const harness = await Harness.open({ leaseIds: [lease], writeSlice: { keys: 1, bytes: 1 } });
+  const slice = { keys: 1, bytes: 1 };
+  const harness = await Harness.open({ leaseIds: [lease], writeSlice: slice, readSlice: slice });
   const generator = new Generator(seed + 100, model);
   const everything = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
   let before = harness.range(everything);
@@ -253,6 +254,17 @@ test("the smallest slices yield the same responses, and reads between slices see
     before = harness.range(everything);
   }
   assert.ok(harness.turns > 400, `${harness.turns} turns`);
+});
+
+test("transactions yield the same responses wherever their first slice ends", async () => {
+  for (const keys of [2, 3, 5, 8, 13]) {
+    const model = new Model();
+    model.leases.add(lease);
+    const slice = { keys, bytes: 20 * keys };
+    const harness = await Harness.open({ leaseIds: [lease], writeSlice: slice, readSlice: slice });
+    const generator = new Generator(seed + keys, model);
+    for (let i = 0; i < 600; i++) step(harness, model, generator, `seed ${seed + keys} step ${i}`);
+  }
 });
 
 test("a member with no waiting calls ends up with the same records", async () => {

@@ -34,6 +34,7 @@ import { AuthApplier, isAuthRequest } from "./auth-applier.js";
 import { ClusterApplier } from "./cluster-applier.js";
 import type { FromApply } from "../messages/control.js";
 import { KvWriter } from "./kv-writer.js";
+import { LateResponses } from "./late-responses.js";
 import { LeaseResponder } from "../leases/lease-responder.js";
 import { LeaseWriter } from "./lease-writer.js";
 import { LongWrites } from "./long-writes.js";
@@ -103,12 +104,14 @@ export interface ApplierOptions {
  */
 const earlyReplyBytes = 16 << 10;
 
-/** Outcome of a delete, transaction or lease revoke that needs another time slice. */
+/** Outcome of a request that needs another time slice. */
 const unfinished = Symbol("unfinished");
 /** Outcome of one time slice of a request: the error that rejected it, null on success, or `unfinished`. */
 type Outcome = EtcdErrorClass | null | typeof unfinished;
 
 export class Applier {
+  /** The owner must let these work in each turn. An entry may be waiting for them. */
+  readonly lateResponses: LateResponses;
   readonly #options: ApplierOptions;
   readonly #store: MvccStore;
   readonly #backend: Backend;
@@ -162,7 +165,8 @@ export class Applier {
     this.#kv = new KvWriter(options, options.replies);
     this.#slice = options.writeSlice ?? writeSlice;
     this.#earlyReplyBytes = options.earlyReplyBytes ?? earlyReplyBytes;
-    this.#longWrites = new LongWrites(options, this.#kv.counts);
+    this.lateResponses = new LateResponses(options, this.#slice);
+    this.#longWrites = new LongWrites(options, this.#kv.counts, this.lateResponses);
     this.#lease = new LeaseWriter(options.store, options.leases, this.#kv.counts);
     this.#leaseResponder = new LeaseResponder(options);
     this.#appliedIndex = options.backend.consistentIndex;
@@ -216,6 +220,7 @@ export class Applier {
   /** Called when a client has canceled a call. If the entry in progress belongs to it, its response is skipped. */
   cancel(callId: number): void {
     if (this.#isBusy) this.#longWrites.cancel(callId);
+    this.lateResponses.cancel(callId);
   }
 
   /** Called when a snapshot has replaced the backend. Entries up to its consistent index count as applied. */
@@ -339,6 +344,7 @@ export class Applier {
 
   #continueRequest(field: number): Outcome {
     if (field === RequestField.Txn) return this.#stepTxn();
+    if (field === RequestField.Compaction) return this.#applyCompaction(this.#request.start, this.#request.end);
     return field === RequestField.DeleteRange ? this.#stepDeleteRange() : this.#stepLeaseRevoke();
   }
 
@@ -446,7 +452,8 @@ export class Applier {
   }
 
   /** Schedules a compaction. Unlike other requests, it also responds if it is rejected. */
-  #applyCompaction(start: number, end: number): EtcdErrorClass | null {
+  #applyCompaction(start: number, end: number): Outcome {
+    if (this.lateResponses.hasWork) return unfinished;
     if (this.#hasCorruptAlarm) {
       this.#reject(ErrCorrupt);
       return ErrCorrupt;

@@ -18,11 +18,9 @@ export class LeaseWriter {
   #low = 0;
   #high = 0;
   #ttl = 0;
-  /** Collects and sorts the keys of the revoke in progress. Null once that is done. */
-  #sorting: Generator<undefined, Uint8Array[]> | null = null;
-  /** The keys to delete, and how many of them have been deleted. */
-  #keys: readonly Uint8Array[] = [];
-  #deleted = 0;
+  /** Deletes the keys of the revoke in progress. */
+  #deletion: Generator<undefined, void> | null = null;
+  readonly #deleteKey = (bytes: Uint8Array, length: number): void => this.#store.deleteKey(bytes, 0, length);
   /** Number of leases revoked, for the metric etcd_debugging_lease_revoked_total. */
   revokedCount = 0;
 
@@ -66,11 +64,9 @@ export class LeaseWriter {
     if (!this.#leases.has(this.#low, this.#high)) return ErrLeaseNotFound;
     const denial = authorizer.isEnabled ? authorizer.checkLease(this.#low, this.#high) : null;
     if (denial !== null) return denial;
-    this.#deleted = 0;
-    if (this.#leases.keyCountOf(this.#low, this.#high) > 1) {
-      this.#keys = [];
-      this.#sorting = this.#leases.sortedKeysOf(this.#low, this.#high);
-    } else this.#setKeys(this.#leases.keysOf(this.#low, this.#high));
+    const keys = this.#leases.keyCountOf(this.#low, this.#high);
+    this.#counts.deletes += keys;
+    if (keys > 1) this.#counts.txns++;
     this.#store.begin();
     return null;
   }
@@ -80,33 +76,13 @@ export class LeaseWriter {
    * removed.
    */
   stepRevoke(keysMax: number): boolean {
-    if (this.#sorting !== null && !this.#stepSort()) return false;
-    const end = Math.min(this.#deleted + keysMax, this.#keys.length);
-    for (; this.#deleted < end; this.#deleted++) {
-      const key = this.#keys[this.#deleted]!;
-      this.#store.deleteKey(key, 0, key.length);
-    }
-    if (end < this.#keys.length) return false;
-    this.#keys = [];
+    this.#deletion ??= this.#leases.visitKeysInOrder(this.#low, this.#high, keysMax, this.#deleteKey);
+    if (this.#deletion.next().done !== true) return false;
+    this.#deletion = null;
     this.#store.end();
     this.#leases.remove(this.#low, this.#high);
     this.revokedCount++;
     return true;
-  }
-
-  /** Continues collecting and sorting the keys of the lease being revoked. Returns true when that is done. */
-  #stepSort(): boolean {
-    const { done, value } = this.#sorting!.next();
-    if (done !== true) return false;
-    this.#sorting = null;
-    this.#setKeys(value);
-    return true;
-  }
-
-  #setKeys(keys: readonly Uint8Array[]): void {
-    this.#keys = keys;
-    this.#counts.deletes += keys.length;
-    if (keys.length > 1) this.#counts.txns++;
   }
 
   /**

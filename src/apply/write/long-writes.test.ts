@@ -12,6 +12,7 @@ import {
   type RequestOpInit,
   type TxnRequestInit,
 } from "../../proto/index.js";
+import type { Reply } from "../../platform/native/batches.test-support.js";
 import { Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
@@ -101,12 +102,14 @@ test("stops reading once a response is over the limit, but applies all writes", 
   const { counts } = harness.applier;
   const before = counts.ranges;
   const nested: RequestOpInit = { request: { case: "requestTxn", value: { success: [rangeOp(), putOp("x")] } } };
-  const reply = harness.request({ txn: { success: [nested, ...times(50, rangeOp), putOp("y"), rangeOp()] } });
+  const reply = harness.request({
+    txn: { success: [putOp("w"), nested, ...times(50, rangeOp), putOp("y"), rangeOp()] },
+  });
   assert.equal(reply.code, 8);
   assert.match(reply.text, /^grpc: trying to send message larger than max/);
   assert.equal(counts.ranges - before, 1, "the first range exceeds the limit");
   assert.ok(harness.turns < keyCount / sliceKeys, `${harness.turns} turns: even the first range should stop early`);
-  assert.equal(harness.store.liveKeys, keyCount + 2);
+  assert.equal(harness.store.liveKeys, keyCount + 3);
   const next = harness.request({ txn: { success: [putOp("z"), rangeOp({ key: Buffer.from("x") })] } });
   assert.equal(next.text, "", "the next request succeeds");
   const removed = harness.request({ deleteRange: { ...all, prevKv: true } });
@@ -148,4 +151,66 @@ test("when the client cancels, the remaining writes are applied and the reads ar
     assert.equal(harness.request({ put: { key: Buffer.from("after") } }).text, "");
     assert.equal(harness.request({ txn: { success: [putOp("z")] } }).text, "");
   }
+});
+
+/** Applies a transaction for call `callId` without waiting for its response. */
+function applyTxn(harness: Harness, success: RequestOpInit[], callId = 900): Reply[] {
+  harness.finishesLateResponses = false;
+  return harness.applyEntries([encodeInternalRaftRequest({ txn: { success }, header: { ID: 77n } })], [callId]);
+}
+
+const allK = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
+const deleteOp = (value: typeof all): RequestOpInit => ({ request: { case: "requestDeleteRange", value } });
+const txnOp = (...success: RequestOpInit[]): RequestOpInit => ({ request: { case: "requestTxn", value: { success } } });
+const between = (key: string, end: string): typeof all => ({ key: Buffer.from(key), rangeEnd: Buffer.from(end) });
+
+for (const [name, isLate, ops] of [
+  ["after the last write", true, [putOp("k0001"), rangeOp(allK)]],
+  ["before the first write", true, [rangeOp(allK), putOp("k0999")]],
+  ["before writes to other keys", true, [putOp("k0001"), rangeOp(allK), putOp("l"), deleteOp(between("a", "k"))]],
+  ["at an old revision", true, [putOp("x"), rangeOp({ ...allK, revision: 900 }), putOp("k0500")]],
+  ["in nested transactions", true, [txnOp(putOp("x"), txnOp(rangeOp()), rangeOp({ ...all, sortOrder: 2 })), rangeOp()]],
+  ["before a put of its first key", false, [putOp("x"), rangeOp(allK), txnOp(putOp("k"))]],
+  ["before a delete of its keys", false, [putOp("a"), rangeOp(allK), deleteOp(between("k0999", "\0"))]],
+] as const) {
+  test(`a long range ${name} is read ${isLate ? "after" : "within"} its entry, and sent in parts`, async () => {
+    const unsliced = await filledHarness({ writeSlice: { keys: 1e9, bytes: 1e9 } });
+    const harness = await filledHarness({ writeSlice: { keys: sliceKeys, bytes: 4000 } });
+    assert.deepEqual(applyTxn(harness, [...ops]), []);
+    assert.equal(harness.turns === 1, isLate, `${harness.turns} turns`);
+    assert.equal(harness.request({ put: { key: Buffer.from("k0800") } }).text, "", "later entries do not wait");
+    harness.finishLateResponses();
+    assert.deepEqual(harness.takeReplies(), applyTxn(unsliced, [...ops]));
+    assert.ok(harness.sentBatchBytesMax < 4200, `${harness.sentBatchBytesMax} bytes`);
+  });
+}
+
+test("a compaction waits for the ranges of earlier transactions", async () => {
+  const harness = await filledHarness();
+  applyTxn(harness, [rangeOp(), putOp("k0999")]);
+  const compaction = { revision: harness.store.currentRevision };
+  const [reply] = harness.applyEntries([encodeInternalRaftRequest({ compaction, header: { ID: 78n } })], [0]);
+  const { kvs } = decodeTxnResponse(reply!.message).responses[0]!.response!.value as RangeResponse;
+  assert.equal(Buffer.from(kvs[999]!.value).toString(), "old");
+  assert.equal(harness.store.compactRevision, compaction.revision);
+});
+
+test("at most 16 responses are pending, and a canceled one is dropped", async () => {
+  const harness = await filledHarness();
+  const replies: Reply[] = [];
+  for (let callId = 1; callId <= 30; callId++) replies.push(...applyTxn(harness, [putOp("x"), rangeOp()], callId));
+  assert.equal(replies.length, 14);
+  harness.applier.lateResponses.work();
+  for (let callId = 15; callId < 30; callId++) harness.applier.cancel(callId);
+  harness.finishLateResponses();
+  const [last, ...others] = harness.takeReplies();
+  const { kvs } = decodeTxnResponse(last!.message).responses[1]!.response!.value as RangeResponse;
+  assert.deepEqual([last!.callId, kvs.length, others], [30, keyCount + 1, []]);
+});
+
+test("the size limit covers all ranges that are read after the entry", async () => {
+  const harness = await filledHarness({ responseBytesMax: 50_000 });
+  assert.equal(harness.request({ txn: { success: [putOp("x"), ...times(2, rangeOp)] } }).code, 0);
+  assert.equal(harness.request({ txn: { success: [putOp("y"), ...times(3, rangeOp)] } }).code, 8);
+  assert.equal(harness.store.liveKeys, keyCount + 2);
 });

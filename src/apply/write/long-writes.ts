@@ -3,11 +3,13 @@
  * time. Their responses are built in a separate reply batch, because other responses are written between the slices.
  *
  *   beginDelete | beginTxn → step until true; then either `rejection` is set, or the response has been written
+ *   or passed to `LateResponses`
  */
 import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { KvWriter, type KvWriterOptions } from "./kv-writer.js";
+import type { LateResponses, LateResponsesOptions } from "./late-responses.js";
 import { RangeDeleter } from "./range-deleter.js";
 import { headerBytesMax, type HeaderWriter, noCall, noResponse } from "../requests/response.js";
 import { Slice } from "../requests/slice.js";
@@ -22,13 +24,9 @@ import type { KvCounts } from "../requests/metrics.js";
  */
 const copiedReplyBytesMax = 64 << 10;
 
-interface LongWritesOptions extends KvWriterOptions {
+interface LongWritesOptions extends KvWriterOptions, LateResponsesOptions {
   readonly replies: ReplyBatchWriter;
-  /** Sends a separate reply batch, so that a large response is not copied into `replies`. */
-  readonly send: (bytes: Uint8Array, length: number) => void;
   readonly header: HeaderWriter;
-  /** Overrides gRPC's limit on the size of a response. */
-  readonly responseBytesMax?: number | undefined;
 }
 
 const Phase = { None: 0, Delete: 1, TxnPath: 2, Txn: 3 } as const;
@@ -39,6 +37,7 @@ export class LongWrites {
   readonly #store: MvccStore;
   readonly #header: HeaderWriter;
   readonly #counts: KvCounts;
+  readonly #late: LateResponses;
   readonly #reply = new ReplyBatchWriter();
   readonly #deleter: RangeDeleter;
   readonly #txn: TxnWriter;
@@ -58,7 +57,8 @@ export class LongWrites {
   /** True if the client has canceled the call. */
   #isCanceled = false;
 
-  constructor(options: LongWritesOptions, counts: KvCounts) {
+  constructor(options: LongWritesOptions, counts: KvCounts, late: LateResponses) {
+    this.#late = late;
     this.#options = options;
     this.#store = options.store;
     this.#header = options.header;
@@ -123,7 +123,10 @@ export class LongWrites {
       this.#beginExecute();
     }
     if (!this.#txn.stepExecute(slice)) return false;
+    const { response, at } = this.#txn;
+    if (response.hasGaps && !this.#late.hasRoomFor(at + response.gapBytes)) return false;
     this.#endTxn();
+    this.#txn.dropResponse();
     return true;
   }
 
@@ -170,6 +173,7 @@ export class LongWrites {
   #endTxn(): void {
     const revision = this.#store.end();
     if (this.#opCount - this.#opsBefore > 1) this.#counts.txns++;
+    if (this.#txn.response.hasGaps) return this.#respondLate(revision);
     let responseEnd = this.#txn.at;
     if (responseEnd !== noResponse) {
       const { bytes } = this.#reply;
@@ -181,6 +185,16 @@ export class LongWrites {
       this.#header.write(revision, bytes, this.#at);
     }
     this.#end(this.#txn.overflowed, responseEnd);
+  }
+
+  #respondLate(revision: number): void {
+    const { response, lateRanges, at } = this.#txn;
+    const start = this.#at + this.#headerSpace - this.#header.size(revision);
+    this.#header.write(revision, this.#reply.bytes, start);
+    response.detach(this.#reply, start, at);
+    this.#reply.clear();
+    this.#late.add(this.#callId, response, lateRanges.splice(0));
+    this.#phase = Phase.None;
   }
 
   /** Sends the response if a call waits for it, or an error if the response has grown too large. */

@@ -70,6 +70,10 @@ export class RangeDeleter implements RangeSink {
     return this.#overflowed;
   }
 
+  get deleted(): number {
+    return this.#deleted;
+  }
+
   /** Approximate number of keys that the last `step` visited. */
   get worked(): number {
     return this.#worked;

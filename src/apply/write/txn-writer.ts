@@ -8,25 +8,25 @@
  * store may be read at its current revision, which does not advance until the write transaction ends. It must not be
  * written.
  *
+ * Once the first time slice is used up, a range is left to `LateResponses` if some revision will hold the state that it sees.
+ * That is so unless it is between two changes, of which the later may affect it.
+ *
  *   begin → stepPath until true → check → beginExecute → stepExecute until true
  *
  * The last two steps run inside a write transaction that the caller has opened.
  */
-import { fail } from "../../platform/base/index.js";
+import { copyOf, fail } from "../../platform/base/index.js";
 import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
 import type { KvWriter } from "./kv-writer.js";
+import type { LateRange } from "./late-responses.js";
+import { RemainingWrites } from "./remaining-writes.js";
 import { RangeDeleter } from "./range-deleter.js";
 import { RangeReader } from "../read/range-reader.js";
-import {
-  closeDelimited,
-  nestedHeaderBytesMax,
-  noResponse,
-  openDelimited,
-  writeNestedHeader,
-} from "../requests/response.js";
+import { nestedHeaderBytesMax, noResponse, openDelimited, writeNestedHeader } from "../requests/response.js";
 import type { Slice } from "../requests/slice.js";
+import { SplicedResponse } from "../requests/spliced-response.js";
 import { TxnPath } from "../read/txn-path.js";
 import {
   CursorStack,
@@ -71,6 +71,11 @@ export class TxnWriter {
   #at = noResponse;
   #endMax = 0;
   #overflowed = false;
+  readonly #writes = new RemainingWrites();
+  #isFirstSlice = true;
+  /** The gaps in the response, and the ranges that have yet to be read into them. */
+  response = new SplicedResponse();
+  readonly lateRanges: LateRange[] = [];
 
   /** `kv` must write its responses to the same `writer`. */
   constructor(store: MvccStore, kv: KvWriter, writer: ReplyBatchWriter) {
@@ -104,6 +109,7 @@ export class TxnWriter {
   /** Checks all ops in the branches that the compares selected. Returns the error, or null if they may be executed. */
   check(): EtcdErrorClass | null {
     this.#pathAt = 0;
+    this.#writes.clear();
     const { counts } = this.#kv;
     const before = counts.ranges;
     counts.ranges += this.#path.compares;
@@ -123,6 +129,7 @@ export class TxnWriter {
     this.#at = at;
     this.#endMax = endMax;
     this.#overflowed = false;
+    this.#isFirstSlice = true;
     this.#running = OpKind.None;
     this.#depth = -1;
     this.#enter(this.#path.start, this.#path.end);
@@ -131,18 +138,26 @@ export class TxnWriter {
   /** Executes ops for one time slice. Returns true when all ops have been executed. */
   stepExecute(slice: Slice): boolean {
     while (this.#depth >= 0) {
-      if (slice.isUsedUp) return false;
-      const before = this.#at;
-      const canContinue = this.#advance(slice);
-      slice.bytes -= Math.max(0, this.#at - before);
-      if (!canContinue) return false;
+      const before = this.#size;
+      if (slice.isUsedUp || !this.#advance(slice)) {
+        this.#isFirstSlice = false;
+        return false;
+      }
+      slice.bytes -= Math.max(0, this.#size - before);
     }
     return true;
   }
 
-  /** Stops building the response. Read-only ops are skipped from here on. */
+  /** The offset at which the response would end if it had no gaps. */
+  get #size(): number {
+    return this.#at + this.response.gapBytes;
+  }
+
+  /** Stops building the response. Read-only ops are skipped from here on. Must be called after each transaction. */
   dropResponse(): void {
     this.#at = noResponse;
+    if (this.response.hasGaps) this.lateRanges.length = 0;
+    this.response = this.response.renewed();
     if (this.#running === OpKind.Range) this.#running = OpKind.None;
   }
 
@@ -174,7 +189,12 @@ export class TxnWriter {
         return checkTxnRangeRevision(this.#rangeFields.revision, this.#store);
       case OpKind.Put:
         this.#put.read(bytes, start, end);
+        this.#writes.add(this.#put.keyStart, this.#put.keyEnd);
         return this.#checkPut();
+      case OpKind.DeleteRange:
+        this.#delete.read(bytes, start, end);
+        this.#writes.add(this.#delete.keyStart, this.#delete.keyEnd, this.#delete.endStart, this.#delete.endEnd);
+        return null;
       default:
         return null;
     }
@@ -218,6 +238,7 @@ export class TxnWriter {
       return;
     }
     slice.keys--;
+    this.#isFirstSlice &&= !slice.isUsedUp;
     this.#op.read(this.#path.bytes, cursor.start, cursor.end);
     if (this.#at !== noResponse) this.#openOp(this.#op.kind);
     this.#beginOp();
@@ -231,6 +252,7 @@ export class TxnWriter {
         if (this.#at !== noResponse) this.#beginRange(start, end);
         return;
       case OpKind.DeleteRange:
+        this.#writes.dropFirst();
         this.#beginDelete(start, end);
         return;
       case OpKind.Txn:
@@ -238,6 +260,7 @@ export class TxnWriter {
         this.#enter(start, end);
         return;
       case OpKind.Put:
+        this.#writes.dropFirst();
         this.#put.read(this.#path.bytes, start, end);
         this.#executePut();
         break;
@@ -250,6 +273,7 @@ export class TxnWriter {
   /** Starts encoding the op's ResponseOp message. `#closeOp` fills in its length. */
   #openOp(kind: OpKind): void {
     const depth = this.#depth;
+    if (depth === 0) this.response.operations++;
     this.#at = this.#opStarts[depth] = openDelimited(this.#writer, this.#at, responsesTag);
     this.#variantStarts[depth] = noResponse;
     // The fields of ResponseOp's oneof have the same tags as RequestOp's. An op with none of them set gets an empty
@@ -263,9 +287,9 @@ export class TxnWriter {
     this.#running = OpKind.None;
     if (this.#at === noResponse) return;
     const variantStart = this.#variantStarts[this.#depth]!;
-    if (variantStart !== noResponse) this.#at = closeDelimited(this.#writer, variantStart, this.#at);
-    this.#at = closeDelimited(this.#writer, this.#opStarts[this.#depth]!, this.#at);
-    if (this.#at > this.#endMax) this.#overflow();
+    if (variantStart !== noResponse) this.#at = this.response.closeField(this.#writer, variantStart, this.#at);
+    this.#at = this.response.closeField(this.#writer, this.#opStarts[this.#depth]!, this.#at);
+    if (this.#size > this.#endMax) this.#overflow();
   }
 
   /** Marks the response as too large. The remaining ops are executed without a response. */
@@ -277,9 +301,10 @@ export class TxnWriter {
   #beginRange(start: number, end: number): void {
     this.#rangeFields.read(this.#path.bytes, start, end);
     this.#writer.ensure(this.#at + nestedHeaderBytesMax);
-    const at = writeNestedHeader(this.#store.visibleRevision, this.#writer.bytes, this.#at);
+    this.#at = writeNestedHeader(this.#store.visibleRevision, this.#writer.bytes, this.#at);
     this.#kv.counts.ranges++;
-    const status = this.#range.start(this.#rangeFields, 0, at, this.#endMax);
+    if (!this.#isFirstSlice && this.#postponeRange()) return;
+    const status = this.#range.start(this.#rangeFields, 0, this.#at, this.#endMax - this.response.gapBytes);
     if (status !== RevisionStatus.Ok)
       fail("a range failed after the transaction's checks", { status, visible: this.#store.visibleRevision });
     this.#running = OpKind.Range;
@@ -288,10 +313,28 @@ export class TxnWriter {
   #stepRange(slice: Slice): boolean {
     const isDone = this.#range.step(slice);
     slice.keys -= this.#range.workDone;
+    if (this.#range.overflowed) {
+      this.#overflow();
+      return true;
+    }
+    if (!isDone) {
+      if (!this.#isFirstSlice || !this.#postponeRange()) this.#range.moveTo(this.response);
+      return false;
+    }
     this.#at = this.#range.at;
-    if (this.#range.overflowed) this.#overflow();
-    else if (isDone) this.#closeOp();
-    else return false;
+    this.response.keys += this.#range.count;
+    this.#closeOp();
+    return true;
+  }
+
+  /** Completes the current op with a gap for its range. Returns false if the range must be read now. */
+  #postponeRange(): boolean {
+    const fields = this.#rangeFields;
+    const seesOwnRevision = fields.revision <= 0 && this.#store.changeCount > 0;
+    if (seesOwnRevision && this.#writes.mayChange(fields.bytes, fields)) return false;
+    const request = copyOf(fields.bytes, this.#op.start, this.#op.end);
+    this.lateRanges.push({ request, revision: this.#store.visibleRevision, gap: this.response.gapAt(this.#at) });
+    this.#closeOp();
     return true;
   }
 
@@ -299,7 +342,7 @@ export class TxnWriter {
     this.#delete.read(this.#path.bytes, start, end);
     this.#kv.counts.deletes++;
     if (this.#delete.prevKv) this.#kv.counts.ranges++;
-    this.#deleter.start(this.#delete, this.#at, this.#endMax, writeNestedHeader);
+    this.#deleter.start(this.#delete, this.#at, this.#endMax - this.response.gapBytes, writeNestedHeader);
     this.#running = OpKind.DeleteRange;
   }
 
@@ -309,7 +352,9 @@ export class TxnWriter {
     // The response may have been dropped since the deletion started.
     if (this.#at !== noResponse && this.#deleter.overflowed) this.#overflow();
     if (this.#at !== noResponse) this.#at = this.#deleter.at;
-    if (isDone) this.#closeOp();
+    if (!isDone) return;
+    this.response.keys += this.#deleter.deleted;
+    this.#closeOp();
   }
 
   #executePut(): void {

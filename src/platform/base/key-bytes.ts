@@ -5,7 +5,7 @@
  * free list per block size. Keys longer than `blockBytesMax` are allocated individually. Blocks never move, so there
  * are no compaction pauses.
  */
-import { copyOf } from "./bytes.js";
+import { compareBytes, copyOf } from "./bytes.js";
 
 const chunkBytes = 1 << 16;
 const unitBytes = 8;
@@ -68,6 +68,35 @@ export class KeyBytes {
   /** Returns whether the first `length` bytes of two stored keys are equal. */
   areEqual(a: number, b: number, length: number): boolean {
     return this.equals(a, length, this.#chunkOf(b), offsetOf(b));
+  }
+
+  /** Compares two stored keys like `compareBytes`, given that their first `from` bytes are equal. */
+  compare(a: number, aLength: number, b: number, bLength: number, from: number): number {
+    const aStart = offsetOf(a);
+    const bStart = offsetOf(b);
+    return compareBytes(
+      this.#chunkOf(a),
+      this.#chunkOf(b),
+      bStart + from,
+      bStart + bLength,
+      aStart + from,
+      aStart + aLength,
+    );
+  }
+
+  /** Copies the key to the start of `target`. */
+  copyInto(address: number, length: number, target: Uint8Array): void {
+    const chunk = this.#chunkOf(address);
+    const at = offsetOf(address);
+    for (let i = 0; i < length; i++) target[i] = chunk[at + i]!;
+  }
+
+  /** Returns the length of the prefix that two stored keys share, up to `lengthMax`. */
+  sharedLength(a: number, b: number, lengthMax: number): number {
+    const [aChunk, aStart, bChunk, bStart] = [this.#chunkOf(a), offsetOf(a), this.#chunkOf(b), offsetOf(b)];
+    let length = 0;
+    while (length < lengthMax && aChunk[aStart + length] === bChunk[bStart + length]) length++;
+    return length;
   }
 
   /** Returns a copy of the key. */

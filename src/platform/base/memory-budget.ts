@@ -37,6 +37,7 @@ export const fullBufferMib = {
   readsBeforeReadIndex: 64,
   readsBeforeAppliedIndex: 64,
   rangeStreamRequests: 64,
+  watchRequests: 64,
   // Proposals and entries. Several of these limits count the same entries.
   leaderlessProposals: 64,
   heldPeerProposals: 64,

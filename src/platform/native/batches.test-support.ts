@@ -1,7 +1,7 @@
 /** Encodes calls and decodes replies in the edge's batch formats, for tests that take the place of the edge. */
 import { copyOf } from "../base/index.js";
 import { callRecord as newCallRecord, CallKind } from "./call-batch.js";
-import type { ReplyKind } from "./reply-batch.js";
+import { PartCode, ReplyKind } from "./reply-batch.js";
 
 const kindOffset = 8;
 
@@ -34,6 +34,29 @@ export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
     });
   }
   return replies;
+}
+
+/** Reads reply batches, and turns each unary response that arrives in opaque parts into a single reply. */
+export class ReplyJoiner {
+  readonly #parts = new Map<number, Uint8Array[]>();
+
+  parse(bytes: Uint8Array, length: number): Reply[] {
+    return parseReplies(bytes, length)
+      .filter((reply) => !this.#keep(reply))
+      .map((reply) => this.#complete(reply));
+  }
+
+  #keep({ callId, kind, code, message }: Reply): boolean {
+    if (kind === ReplyKind.Part && code === PartCode.Summary) this.#parts.set(callId, []);
+    else this.#parts.get(callId)?.push(message);
+    return this.#parts.has(callId) && kind !== ReplyKind.End;
+  }
+
+  #complete(reply: Reply): Reply {
+    const parts = this.#parts.get(reply.callId);
+    if (!this.#parts.delete(reply.callId) || reply.code !== 0) return reply;
+    return { ...reply, kind: ReplyKind.MessageAndEnd, message: copyOf(Buffer.concat(parts!)) };
+  }
 }
 
 /** Encodes one record of a call batch: a new call, or a later event of the given `kind`. */

@@ -101,7 +101,7 @@ export {
   type RecordSnapshot,
   type RecordSummary,
 } from "./record-reads.js";
-export { ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
+export { PartCode, ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
 export {
   allowsThreads,
   allowsUnixSockets,

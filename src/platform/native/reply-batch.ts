@@ -8,7 +8,7 @@
  *   u32 1  callId
  *   u8     kind           ReplyKind
  *   u8     code           End: the gRPC status. Message, LastPart: 1 requests a Writable record.
- *                         Part: 1 discards the preceding parts. Otherwise 0.
+ *                         Part: a PartCode. Otherwise 0.
  *   u16    statusLength   bytes of the status message (UTF-8, not yet percent-encoded)
  *   u32 3  messageLength
  *   message bytes (protobuf, without the gRPC frame), then status message bytes
@@ -35,6 +35,19 @@ export const ReplyKind = {
   Channel: 7,
 } as const;
 export type ReplyKind = (typeof ReplyKind)[keyof typeof ReplyKind];
+
+/** The meaning of a Part. The edge reads the fields of responses for log output, the audit log and load accounting. */
+export const PartCode = {
+  /** Whole fields of the message. */
+  Fields: 0,
+  /** Discards the preceding parts. */
+  Discard: 1,
+  /** Bytes of the message that may start or end within a field, so the edge does not read them. */
+  Opaque: 2,
+  /** Fields that the edge reads in place of the opaque parts, but does not send. Field 4 is the number of keys. */
+  Summary: 3,
+} as const;
+export type PartCode = (typeof PartCode)[keyof typeof PartCode];
 
 const headerBytes = 16;
 const bufferBytesMin = 1 << 14;
@@ -103,6 +116,13 @@ export class ReplyBatchWriter {
     this.#close(messageEnd);
   }
 
+  /** Finishes the open record, which must be a Part. */
+  finishPart(messageEnd: number, code: PartCode): void {
+    const start = this.#start;
+    this.finish(messageEnd);
+    this.bytes[start + 9] = code;
+  }
+
   /** Discards the open record. */
   abandon(): void {
     assert(this.#start !== -1, "reply batch: abandon without a record");
@@ -127,7 +147,7 @@ export class ReplyBatchWriter {
   /** Makes the edge discard the parts of the call's incomplete message. */
   dropParts(callId: number): void {
     const at = this.begin(callId, ReplyKind.Part, 0);
-    this.finish(at, true);
+    this.finishPart(at, PartCode.Discard);
   }
 
   /** Appends a record that ends the call with a gRPC status code and message. */

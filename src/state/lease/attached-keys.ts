@@ -3,13 +3,13 @@
  * uses only typed arrays, so it needs about 60 bytes per key in addition to the key itself and gives the garbage
  * collector nothing to trace.
  */
-import { ascending, hashOfBytes, KeyBytes, sortInSlices } from "../../platform/base/index.js";
+import { hashOfBytes, KeyBytes, sortInSlices } from "../../platform/base/index.js";
 import { grown, type IdTable } from "./id-table.js";
 
 const sizeMin = 16;
 const none = -1;
-/** Number of sort steps or key copies per time slice (about 1 ms). */
-const stepsPerSlice = 2_000;
+/** Number of keys that are collected or compared per time slice (under 1 ms). */
+const stepsPerSlice = 10_000;
 
 /**
  * A cursor over a lease's keys. It records its index because installing a snapshot replaces the table's `AttachedKeys`.
@@ -18,6 +18,8 @@ export interface KeyWalk {
   readonly keys: AttachedKeys;
   item: number;
 }
+
+export type KeyVisitor = (bytes: Uint8Array, length: number) => void;
 
 export class AttachedKeys {
   readonly #ids: IdTable;
@@ -38,6 +40,8 @@ export class AttachedKeys {
   #end = 0;
   #count = 0;
   #keyBytes = 0;
+  /** Buffer for the key that is being visited. */
+  #key = new Uint8Array(0);
   readonly #walks = new Set<KeyWalk>();
   /**
    * Cache for `every`, by lease slot: all keys from list item `from` onward have passed the check identified by `by`.
@@ -159,22 +163,33 @@ export class AttachedKeys {
   }
 
   /**
-   * Like `keysOf`, but sorted, and yields between time slices. No key may be attached or detached until it finishes.
+   * Passes the keys of the lease at `slot` to `visit` in key order, as `bytes[0, length)`. Yields after `visitsMax` keys,
+   * and while it sorts. `visit` may detach its key, but no other key may be attached or detached until the end.
    */
-  *sortedKeysOf(slot: number): Generator<undefined, Uint8Array[]> {
-    const keys: Uint8Array[] = [];
-    for (let item = this.#first[slot]!; item !== none; item = this.#next[item]!) {
-      keys.push(this.#names.copy(this.#address[item]!, this.#length[item]!));
-      if (keys.length % stepsPerSlice === 0) yield;
+  *visitInOrder(slot: number, visitsMax: number, visit: KeyVisitor): Generator<undefined, void> {
+    const items = this.#counts[slot] === 1 ? [this.#first[slot]!] : yield* this.#sortedItems(slot);
+    for (let i = 0; i < items.length; i++) {
+      if (i > 0 && i % visitsMax === 0) yield;
+      const length = this.#length[items[i]!]!;
+      if (length > this.#key.length) this.#key = new Uint8Array(2 * length);
+      this.#names.copyInto(this.#address[items[i]!]!, length, this.#key);
+      visit(this.#key, length);
     }
-    const before = (a: number, b: number): boolean => Buffer.compare(keys[a]!, keys[b]!) < 0;
-    const order = yield* sortInSlices(ascending(keys.length), before, stepsPerSlice);
-    const sorted: Uint8Array[] = [];
-    for (const at of order) {
-      sorted.push(keys[at]!);
-      if (sorted.length % stepsPerSlice === 0) yield;
+  }
+
+  /** Compares the keys where they are stored, and skips the prefix that all of them share. */
+  *#sortedItems(slot: number): Generator<undefined, Uint32Array> {
+    const [names, address, length, first] = [this.#names, this.#address, this.#length, this.#first[slot]!];
+    const items = new Uint32Array(this.#counts[slot]!);
+    let shared = length[first] ?? 0;
+    for (let item = first, count = 0; item !== none; item = this.#next[item]!) {
+      items[count++] = item;
+      shared = names.sharedLength(address[first]!, address[item]!, Math.min(shared, length[item]!));
+      if (count % stepsPerSlice === 0) yield;
     }
-    return sorted;
+    const before = (a: number, b: number): boolean =>
+      names.compare(address[a]!, length[a]!, address[b]!, length[b]!, shared) < 0;
+    return yield* sortInSlices(items, before, stepsPerSlice);
   }
 
   #find(hash: number, bytes: Uint8Array, start: number, end: number): number {

@@ -10,7 +10,7 @@
  *
  *   const leases = new LeaseTable(backend, ttlMin, prng.uint32()); // MvccStore reports puts and deletes to it
  *   const error = leases.grant(low, high, ttl);                    // an etcd error class, or null on success
- *   for (const key of leases.keysOf(low, high)) …; leases.remove(low, high);
+ *   yield* leases.visitKeysInOrder(low, high, …); leases.remove(low, high);
  *
  * On the main thread:
  *

@@ -267,18 +267,21 @@ test("bucketBytes returns the backend's contents as of the call, in chunks", () 
   assert.ok(bytes.filter((chunk) => chunk.length === 0).length >= 10, "the sort does not yield");
 });
 
-test("sortedKeysOf returns the keys in order and yields between slices", () => {
+test("visits a lease's keys in order and in slices, without allocating a copy of each", () => {
   const table = new LeaseTable(new MemoryBackend(), 2, 1);
   table.grant(1, 0, 60);
-  const names = Array.from({ length: 9000 }, (_, i) => `k${(i * 7919) % 9000}`);
-  for (const name of names) table.keyPut(Buffer.from(name), 0, name.length, 1, 0);
-  const steps = table.sortedKeysOf(1, 0);
-  let pauses = 0;
-  let step = steps.next();
-  for (; step.done !== true; step = steps.next()) pauses++;
-  assert.deepEqual(
-    step.value.map((key) => Buffer.from(key).toString()),
-    names.sort(),
-  );
-  assert.ok(pauses > 9000 / 2000, `${pauses} pauses`);
+  const names = Array.from({ length: 9000 }, (_, i) => `key${(i * 7919) % 9000}`);
+  names.splice(4000, 0, "ke", "ke\0", "ke\xff", "key1".padEnd(2000, "5"));
+  for (const name of names) table.keyPut(Buffer.from(name, "latin1"), 0, name.length, 1, 0);
+  const visited: string[] = [];
+  const buffers = new Set<Uint8Array>();
+  const steps = table.visitKeysInOrder(1, 0, 4000, (bytes, length) => {
+    visited.push(Buffer.from(bytes).toString("latin1", 0, length));
+    buffers.add(bytes);
+    table.keyDeleted(bytes, 0, length);
+  });
+  const visitedAtPauses = Array.from(steps, () => visited.length);
+  assert.deepEqual(visited, names.sort());
+  assert.deepEqual(visitedAtPauses, [...Array.from({ length: 12 }, () => 0), 4000, 8000]);
+  assert.ok(buffers.size < 5, `${buffers.size} buffers`);
 });

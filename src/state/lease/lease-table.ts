@@ -13,7 +13,7 @@ import {
   type EtcdErrorClass,
 } from "../../proto/errors/index.js";
 import { Bucket, type Backend } from "../../storage/backend/index.js";
-import { AttachedKeys, type KeyWalk } from "./attached-keys.js";
+import { AttachedKeys, type KeyVisitor, type KeyWalk } from "./attached-keys.js";
 import { grown, IdTable } from "./id-table.js";
 import { leaseIdOf } from "./lease-id.js";
 import { readRecord, recordKey, recordValue } from "./lease-record.js";
@@ -142,11 +142,9 @@ export class LeaseTable {
     }
   }
 
-  /**
-   * Like `keysOf`, but sorted, and yields between time slices. No key may be attached or detached until it finishes.
-   */
-  sortedKeysOf(low: number, high: number): Generator<undefined, Uint8Array[]> {
-    return this.#keys.sortedKeysOf(this.#slotOf(low, high));
+  /** See `AttachedKeys.visitInOrder`. The lease must exist. */
+  visitKeysInOrder(low: number, high: number, visitsMax: number, visit: KeyVisitor): Generator<undefined, void> {
+    return this.#keys.visitInOrder(this.#slotOf(low, high), visitsMax, visit);
   }
 
   /**

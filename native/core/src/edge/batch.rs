@@ -57,6 +57,13 @@ pub mod reply_kind {
     pub const CHANNEL: u8 = 7;
 }
 
+/// The code of a `PART` record, unless it holds whole fields of the message.
+pub mod part_code {
+    pub const DISCARD: u8 = 1;
+    pub const OPAQUE: u8 = 2;
+    pub const SUMMARY: u8 = 3;
+}
+
 pub const CALL_HEADER_BYTES: usize = 32;
 pub const REPLY_HEADER_BYTES: usize = 16;
 /// Call IDs with this bit belong to the JSON gateway.
@@ -113,7 +120,7 @@ pub struct ReplyRecord<'a> {
     pub call_id: u32,
     pub kind: u8,
     /// For a record that ends the call, the gRPC status. For `MESSAGE` and `LAST_PART`, 1 requests a `WRITABLE` record.
-    /// For `PART`, 1 discards the earlier parts.
+    /// For `PART`, 0 or a `part_code`.
     pub code: u8,
     pub message: &'a [u8],
     pub status: &'a [u8],
@@ -125,7 +132,7 @@ impl ReplyRecord<'_> {
     /// Returns whether the sender will send more replies, either immediately or after a `WRITABLE` record.
     pub fn expects_more(&self) -> bool {
         match self.kind {
-            reply_kind::PART => self.code == 0,
+            reply_kind::PART => self.code != part_code::DISCARD,
             reply_kind::MESSAGE | reply_kind::LAST_PART => self.code == 1,
             _ => false,
         }

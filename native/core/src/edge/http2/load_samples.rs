@@ -39,7 +39,7 @@ impl Connection {
             Some("Range") => count.max(value_of(response, COUNT)),
             Some("DeleteRange") => deleted.max(value_of(response, DELETED)),
             Some("RangeStream") => operation_keys(response, 0),
-            Some("Txn") => txn_keys(response, TXN_DEPTH_MAX),
+            Some("Txn") => count.max(txn_keys(response, TXN_DEPTH_MAX)),
             _ => 0,
         };
         let request = head(&call.request_prefix, REQUEST_HEAD_BYTES);

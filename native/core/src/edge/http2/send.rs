@@ -7,7 +7,7 @@
 //! share the connection with another call.
 
 use super::connection::{Connection, Encoder};
-use crate::edge::batch::{ReplyRecord, call_kind, reply_kind};
+use crate::edge::batch::{ReplyRecord, call_kind, part_code, reply_kind};
 use crate::edge::calls::call_stats::add_response_stats;
 use crate::edge::calls::call_table::{Call, CallStatus, MethodKind, ResponseStats, SendState};
 use crate::edge::calls::context::Context;
@@ -437,12 +437,17 @@ pub(super) fn put_data(out: &mut Vec<u8>, stream: u32, first: &[u8], second: &[u
 
 /// Buffers a part of a multipart message, or discards the earlier parts if the reply's code is 1.
 fn buffer_part(call: &mut Call, reply: &ReplyRecord<'_>) {
-    if reply.code == 1 {
-        call.parts = SendBuffer::default();
-        call.part_stats = ResponseStats::default();
-    } else {
-        add_response_stats(&mut call.part_stats, reply.message);
-        call.parts.extend(reply.message);
+    match reply.code {
+        part_code::DISCARD => {
+            call.parts = SendBuffer::default();
+            call.part_stats = ResponseStats::default();
+        }
+        part_code::OPAQUE => call.parts.extend(reply.message),
+        part_code::SUMMARY => add_response_stats(&mut call.part_stats, reply.message),
+        _ => {
+            add_response_stats(&mut call.part_stats, reply.message);
+            call.parts.extend(reply.message);
+        }
     }
 }
 

@@ -1,0 +1,105 @@
+/**
+ * Limits the watch requests that are handled in one turn. A client can send any number without waiting for responses,
+ * and other calls must not queue behind them. The requests of a stream stay in order, and streams take turns.
+ */
+import { bufferBytes, copyOf, Fifo } from "../../platform/base/index.js";
+import { CallBatchReader, CallKind } from "../../platform/native/index.js";
+import type { Watches } from "./watches.js";
+
+/** Maximum number of new requests that a turn handles, and also of waiting ones. Either takes under a millisecond. */
+const turnRequestsMax = 128;
+/** Maximum size of the waiting requests. A stream that would exceed it is closed. */
+const waitingBytesMax = bufferBytes("watchRequests");
+/** Estimate of the memory that a `Run` needs in addition to its records. */
+const runOverheadBytes = 256;
+
+/** Consecutive requests of one stream. `bytes[from, bytes.length)` have not been handled yet. */
+interface Run {
+  readonly bytes: Uint8Array;
+  from: number;
+}
+
+export class WatchRequests {
+  readonly #watches: Watches;
+  readonly #turnMax: number;
+  readonly #reader = new CallBatchReader();
+  /** The waiting requests by call ID, in the order of the streams' turns. */
+  readonly #waiting = new Map<number, Fifo<Run>>();
+  #waitingBytes = 0;
+  #newRequests = 0;
+
+  constructor(watches: Watches, turnMax = turnRequestsMax) {
+    this.#watches = watches;
+    this.#turnMax = turnMax;
+  }
+
+  get hasWork(): boolean {
+    return this.#waiting.size > 0;
+  }
+
+  beginTurn(): void {
+    this.#newRequests = 0;
+  }
+
+  /**
+   * Handles the current request of `records`, or queues it with those of its stream that directly follow it before
+   * offset `end`. Returns the number of requests taken, and leaves `records` on the last.
+   */
+  accept(records: CallBatchReader, end: number): number {
+    const { callId, bytes, recordStart } = records;
+    if (!this.#waiting.has(callId) && this.#newRequests++ < this.#turnMax) {
+      this.#watches.handleRecord(records);
+      return 1;
+    }
+    const ahead = this.#reader;
+    let count = 1;
+    ahead.reset(bytes, end, records.recordEnd);
+    for (; ahead.next() && ahead.callId === callId && ahead.kind === CallKind.Message; count++) records.next();
+    this.#enqueue(callId, copyOf(bytes, recordStart, records.recordEnd));
+    return count;
+  }
+
+  /** Handles waiting requests for one time slice. */
+  work(): void {
+    if (!this.hasWork) return;
+    let left = this.#turnMax;
+    for (const [callId, runs] of this.#waiting) {
+      for (; left > 0 && runs.length > 0; left--) this.#handleFirst(runs);
+      this.#waiting.delete(callId);
+      if (runs.length > 0) this.#waiting.set(callId, runs);
+      if (left === 0) return;
+    }
+  }
+
+  /** Discards the waiting requests of a stream that has ended. */
+  cancel(callId: number): void {
+    const runs = this.#waiting.get(callId);
+    if (runs === undefined) return;
+    while (runs.length > 0) this.#dropFirst(runs);
+    this.#waiting.delete(callId);
+  }
+
+  #enqueue(callId: number, bytes: Uint8Array): void {
+    if (!this.#waiting.has(callId)) this.#waiting.set(callId, new Fifo());
+    this.#waiting.get(callId)!.push({ bytes, from: 0 });
+    this.#waitingBytes += bytes.length + runOverheadBytes;
+    if (this.#waitingBytes <= waitingBytesMax) return;
+    this.cancel(callId);
+    this.#watches.endOverloaded(callId);
+  }
+
+  #handleFirst(runs: Fifo<Run>): void {
+    const run = runs.first!;
+    const reader = this.#reader;
+    reader.reset(run.bytes, run.bytes.length, run.from);
+    reader.next();
+    run.from = reader.recordEnd;
+    if (run.from === run.bytes.length) this.#dropFirst(runs);
+    this.#watches.handleRecord(reader);
+  }
+
+  #dropFirst(runs: Fifo<Run>): void {
+    this.#waitingBytes -= runs.first!.bytes.length + runOverheadBytes;
+    runs.dropFirst();
+  }
+}
