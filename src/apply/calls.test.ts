@@ -415,8 +415,8 @@ test("waiting watch requests are limited in size, and end with their stream", as
   const harness = await Harness.open();
   const key = Buffer.alloc(1 << 20);
   harness.accept(watchStream(1, 128));
-  harness.accept(watchStream(2, 33, key));
   harness.accept(watchStream(3, 33, key));
+  harness.accept(watchStream(2, 32, key));
   harness.accept(callRecord(2, watchMethod, new Uint8Array(0), CallKind.Cancel));
   assert.equal(harness.calls.hasWork, false);
   harness.accept(watchStream(4, 33, key));

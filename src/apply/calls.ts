@@ -561,7 +561,8 @@ export class Calls {
     this.#options.header.raftTerm = read.raftTerm;
     // As in etcd, permissions are not rechecked mid-read. If the auth revision changed, fail so that the client
     // retries.
-    if (read.authRevision !== 0 && read.authRevision !== this.#options.auth.revision) call.reject(ErrAuthOldRevision);
+    const isAuthStale = read.authRevision !== 0 && read.authRevision !== this.#options.auth.revision;
+    if (isAuthStale && !call.isInParts) call.reject(ErrAuthOldRevision);
     else if (!call.step(this.#readSlice)) {
       this.#active.push(active);
       return this.#send(call.replies);

@@ -198,6 +198,7 @@ test("a transaction that responds in parts arrives whole, and is logged with its
   assert.equal((await waitForLine(path, ({ method }) => method.endsWith("Txn"))).revision, 10);
   const url = `http://127.0.0.1:${member.port}/v3/kv/txn`;
   const overJson = await (await fetch(url, { method: "POST", body: JSON.stringify(txn) })).text();
+  await waitForLine(path, ({ revision }) => revision === 11);
   for (const text of [overGrpc, overJson]) {
     assert.equal(text.split(value).length - 1, 8);
     assert.match(text, /"responses":\[\{"response_put"/);

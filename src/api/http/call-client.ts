@@ -277,7 +277,7 @@ export class CallClient {
       let message = bytes.subarray(at + 16, messageEnd);
       if (kind === ReplyKind.LastPart) message = Buffer.concat([...state.parts.splice(0), message]);
       state.counter?.sent(state.method, message.length);
-      state.audit?.received(message, !isStreamMessage);
+      state.audit?.received(message, !state.isStream);
       state.load?.responded(message);
       state.message(message, isStreamMessage && code === 1);
     }

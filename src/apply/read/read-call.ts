@@ -68,6 +68,10 @@ export class ReadCall {
     if (this.#isDenied) return 0;
     return this.#method === ReadMethod.Txn ? this.#txn.ranges : 1;
   }
+  /** Whether everything has been read, and only parts of the response remain to be written. */
+  get isInParts(): boolean {
+    return this.#isInParts;
+  }
   /** Size of the response, if it has its own batch. */
   get responseBytes(): number {
     return this.#isInParts ? this.#txn.response.size : this.replies.length;

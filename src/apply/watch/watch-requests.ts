@@ -8,7 +8,7 @@ import type { Watches } from "./watches.js";
 
 /** Maximum number of new requests that a turn handles, and also of waiting ones. Either takes under a millisecond. */
 const turnRequestsMax = 128;
-/** Maximum size of the waiting requests. A stream that would exceed it is closed. */
+/** Maximum size of the waiting requests. Beyond it, the stream with the largest share is closed. */
 const waitingBytesMax = bufferBytes("watchRequests");
 /** Estimate of the memory that a `Run` needs in addition to its records. */
 const runOverheadBytes = 256;
@@ -19,12 +19,17 @@ interface Run {
   from: number;
 }
 
+/** The waiting requests of one stream, and their size. */
+class Runs extends Fifo<Run> {
+  bytes = 0;
+}
+
 export class WatchRequests {
   readonly #watches: Watches;
   readonly #turnMax: number;
   readonly #reader = new CallBatchReader();
   /** The waiting requests by call ID, in the order of the streams' turns. */
-  readonly #waiting = new Map<number, Fifo<Run>>();
+  readonly #waiting = new Map<number, Runs>();
   #waitingBytes = 0;
   #newRequests = 0;
 
@@ -73,22 +78,27 @@ export class WatchRequests {
 
   /** Discards the waiting requests of a stream that has ended. */
   cancel(callId: number): void {
-    const runs = this.#waiting.get(callId);
-    if (runs === undefined) return;
-    while (runs.length > 0) this.#dropFirst(runs);
+    this.#waitingBytes -= this.#waiting.get(callId)?.bytes ?? 0;
     this.#waiting.delete(callId);
   }
 
   #enqueue(callId: number, bytes: Uint8Array): void {
-    if (!this.#waiting.has(callId)) this.#waiting.set(callId, new Fifo());
-    this.#waiting.get(callId)!.push({ bytes, from: 0 });
-    this.#waitingBytes += bytes.length + runOverheadBytes;
+    const runs = this.#waiting.get(callId) ?? new Runs();
+    this.#waiting.set(callId, runs);
+    runs.push({ bytes, from: 0 });
+    this.#count(runs, bytes.length + runOverheadBytes);
     if (this.#waitingBytes <= waitingBytesMax) return;
-    this.cancel(callId);
-    this.#watches.endOverloaded(callId);
+    const [largest] = [...this.#waiting].reduce((a, b) => (b[1].bytes > a[1].bytes ? b : a));
+    this.cancel(largest);
+    this.#watches.endOverloaded(largest);
   }
 
-  #handleFirst(runs: Fifo<Run>): void {
+  #count(runs: Runs, bytes: number): void {
+    runs.bytes += bytes;
+    this.#waitingBytes += bytes;
+  }
+
+  #handleFirst(runs: Runs): void {
     const run = runs.first!;
     const reader = this.#reader;
     reader.reset(run.bytes, run.bytes.length, run.from);
@@ -98,8 +108,8 @@ export class WatchRequests {
     this.#watches.handleRecord(reader);
   }
 
-  #dropFirst(runs: Fifo<Run>): void {
-    this.#waitingBytes -= runs.first!.bytes.length + runOverheadBytes;
+  #dropFirst(runs: Runs): void {
+    this.#count(runs, -runs.first!.bytes.length - runOverheadBytes);
     runs.dropFirst();
   }
 }

@@ -19,6 +19,7 @@ import type { MembershipStore } from "../../state/membership/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import {
   AlarmType,
+  CompactionFields,
   DeleteRangeFields,
   isMembershipUpdate,
   loggedRequest,
@@ -130,6 +131,7 @@ export class Applier {
   readonly #request = new RaftRequestFields();
   readonly #put = new PutFields();
   readonly #delete = new DeleteRangeFields();
+  readonly #compaction = new CompactionFields();
   #appliedIndex: number;
   #appliedTerm: number;
   #dbSize = 0;
@@ -453,7 +455,8 @@ export class Applier {
 
   /** Schedules a compaction. Unlike other requests, it also responds if it is rejected. */
   #applyCompaction(start: number, end: number): Outcome {
-    if (this.lateResponses.hasWork) return unfinished;
+    this.#compaction.read(this.#bytes, start, end);
+    if (this.lateResponses.readsBelow(this.#compaction.revision)) return unfinished;
     if (this.#hasCorruptAlarm) {
       this.#reject(ErrCorrupt);
       return ErrCorrupt;

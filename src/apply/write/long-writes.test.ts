@@ -214,3 +214,17 @@ test("the size limit covers all ranges that are read after the entry", async () 
   assert.equal(harness.request({ txn: { success: [putOp("y"), ...times(3, rangeOp)] } }).code, 8);
   assert.equal(harness.store.liveKeys, keyCount + 2);
 });
+
+test("neither a short range nor a compaction of older revisions waits for a long range", async () => {
+  const harness = await filledHarness();
+  applyTxn(harness, [putOp("x"), ...times(20, rangeOp)]);
+  harness.applyAsFollower({ compaction: { revision: harness.store.currentRevision } });
+  for (let callId = 1; callId <= 20; callId++) {
+    applyTxn(harness, [putOp("x"), rangeOp(between("k0000", "k0150"))], callId);
+    times(2, () => harness.applier.lateResponses.work());
+    assert.deepEqual(
+      harness.takeReplies().map((reply) => reply.callId),
+      [callId],
+    );
+  }
+});

@@ -333,7 +333,8 @@ export class TxnWriter {
     const seesOwnRevision = fields.revision <= 0 && this.#store.changeCount > 0;
     if (seesOwnRevision && this.#writes.mayChange(fields.bytes, fields)) return false;
     const request = copyOf(fields.bytes, this.#op.start, this.#op.end);
-    this.lateRanges.push({ request, revision: this.#store.visibleRevision, gap: this.response.gapAt(this.#at) });
+    const revision = fields.revision > 0 ? fields.revision : this.#store.visibleRevision;
+    this.lateRanges.push({ request, revision, gap: this.response.gapAt(this.#at) });
     this.#closeOp();
     return true;
   }
