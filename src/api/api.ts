@@ -170,7 +170,10 @@ class ClientApi implements Api {
         maxConcurrentStreams: config.maxConcurrentStreams,
         descriptorsMax: clientDescriptorsMax(),
         bufferShare: memoryBudget().bufferShare,
-        longPollHttpPaths: servedMethods.flatMap(({ path, isEndless }) => (isEndless ? gatewayPathsOf(path) : [])),
+        // A login can wait long for its hash, which is skipped if the client has closed its connection.
+        longPollHttpPaths: servedMethods.flatMap(({ path, isEndless, owner }) =>
+          isEndless || owner === "auth" ? gatewayPathsOf(path) : [],
+        ),
         probes: { socketPath: this.#sockets.probes.path, httpPaths: probePaths },
         reusePort: config.socketReusePort,
         slowAfterMs: this.#requestLog.thresholdMs,

@@ -2,7 +2,7 @@
  * Runs long, infrequent work on worker threads: snapshots, database rebuilds, file checks, password hashing and
  * backups. The backup job and each rebuild have their own thread, and snapshots and file checks share a pool. The
  * pool is created for the first job, and its threads exit when they have been idle for a while. Passwords are hashed
- * on libuv's threads, so that a login never waits for a JavaScript thread to start.
+ * on native threads, so that a login never waits for a JavaScript thread to start.
  * For the same reason, a small database is defragmented on the apply thread.
  *
  * Thread: the main thread owns the pool, and the apply thread requests rebuilds from it. A long-running job

@@ -106,12 +106,12 @@ export class JobPool {
   }
 
   /** Returns the bcrypt hash of a password, as etcd stores it. */
-  hashPassword(password: string, cost: number): Promise<string> {
-    return hashPassword(Buffer.from(password), cost);
+  hashPassword(password: string, cost: number, isBackground: boolean): Promise<string> {
+    return hashPassword(Buffer.from(password), cost, isBackground);
   }
 
-  verifyPassword(password: string, hash: Uint8Array): Promise<boolean> {
-    return verifyPassword(Buffer.from(password), hash);
+  verifyPassword(password: string, hash: Uint8Array, isBackground: boolean): Promise<boolean> {
+    return verifyPassword(Buffer.from(password), hash, isBackground);
   }
 
   /** Waits for the running jobs, which the caller must already have told to stop, and then terminates the threads. */

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { base64 } from "../../../test/support/index.js";
 import { median } from "../statistics.js";
-import { rangeKey } from "../system-under-test.js";
+import { callMember, rangeKey } from "../system-under-test.js";
 import { ratioToEtcd, type WorkloadContext, type Readings, type Workload } from "./workload.js";
 
 const measureMs = 4000;
@@ -192,8 +192,74 @@ async function runLogins(context: WorkloadContext, count: number): Promise<numbe
   return await Promise.all(pending);
 }
 
+const loginTimeoutMs = 5000;
+/** Clients stop retrying after this time, because a server that hashes for clients that have gone may never catch up. */
+const burstMsMax = 60_000;
+const renewalIntervalMs = 100;
+
+const loginBurst: Workload = {
+  name: "auth-login-burst",
+  title: "300 clients logging in at once, retrying after 5 s",
+  resultRows: {
+    loggedIn: ["clients logged in within 60 s", 0],
+    ms: ["time until the last has logged in or given up, ms", 0],
+    putP99: ["put p99 during the logins, ms", 2],
+    renewalMax: ["slowest lease renewal, ms", 0],
+  },
+  run: async (context) => {
+    await addUsers(context);
+    await context.server.call("Auth/AuthEnable", {});
+    const token = await login(context, "app");
+    await context.requests({ measureMs: 1000, token });
+    const { ID } = await context.server.call("Lease/LeaseGrant", { TTL: 3600 }, { token });
+    const renew = (): Promise<unknown> => context.server.call("Lease/LeaseKeepAlive", { ID: ID! }, { token });
+    const [putP99, readings] = await context.putsP99While(() => runLoginBurst(context, renew), { token, rate: 200 });
+    return { ...readings, putP99 };
+  },
+  goals: (ours, etcd) => [
+    { goal: "time relative to etcd (at most)", value: ratioToEtcd("ms", ours, etcd), max: 1 },
+    { goal: "slowest lease renewal, ms (at most)", value: ours["renewalMax"]!, max: 1000 },
+  ],
+};
+
+/** Logs in all clients at once, and renews a lease until they have finished. */
+async function runLoginBurst(context: WorkloadContext, renew: () => Promise<unknown>): Promise<Readings> {
+  const startMs = performance.now();
+  const readings = { loggedIn: 0, ms: 0, renewalMax: 0 };
+  const clients = Array.from({ length: context.scaled(300) }, () => retryLogin(context, startMs + burstMsMax));
+  void Promise.all(clients).then((results) => {
+    readings.loggedIn = results.filter(Boolean).length;
+    readings.ms = performance.now() - startMs;
+  });
+  while (readings.ms === 0) {
+    await delay(renewalIntervalMs);
+    const sinceMs = performance.now();
+    // An overloaded etcd fails a renewal after its request timeout, which then counts as its duration.
+    await renew().catch((error: unknown) => {
+      if (!context.isEtcd) throw error;
+    });
+    readings.renewalMax = Math.max(readings.renewalMax, performance.now() - sinceMs);
+  }
+  return readings;
+}
+
+/** Returns whether a login succeeds by `endMs`. Each attempt has its own connection. */
+async function retryLogin({ server }: WorkloadContext, endMs: number): Promise<boolean> {
+  while (performance.now() < endMs) {
+    const attempt = callMember(server, "Auth/Authenticate", { name: "app", password }, loginTimeoutMs);
+    if (
+      await attempt.then(
+        () => true,
+        () => false,
+      )
+    )
+      return true;
+  }
+  return false;
+}
+
 function medians(found: Readonly<Record<string, readonly number[]>>): Readings {
   return Object.fromEntries(Object.entries(found).map(([name, values]) => [name, median(values)]));
 }
 
-export const accessWorkloads: readonly Workload[] = [tlsPuts, tlsConnect, authCalls, logins];
+export const accessWorkloads: readonly Workload[] = [tlsPuts, tlsConnect, authCalls, logins, loginBurst];

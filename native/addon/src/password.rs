@@ -1,8 +1,13 @@
 //! N-API bindings for bcrypt password hashing (`etcd_core::password`).
 
 use etcd_core::password;
-use napi::bindgen_prelude::{AsyncTask, Env, Error, Result, Task, Uint8Array};
+use etcd_core::sys::priority;
+use napi::bindgen_prelude::{AsyncTask, Env, Error, Object, Result, Task, ToNapiValue, Uint8Array};
 use napi_derive::napi;
+use std::sync::mpsc;
+
+/// A background hash gets a tenth of the CPU time of a competing thread, so it still ends within a client's timeout.
+const BACKGROUND_NICENESS: i32 = 10;
 
 /// Hashes a password with bcrypt. Blocks the calling thread for 50 to 100 ms at the default cost of 10.
 #[napi]
@@ -26,6 +31,50 @@ pub fn verify_password(password: Uint8Array, hash: Uint8Array) -> AsyncTask<Veri
         password: password.to_vec(),
         hash: hash.to_vec(),
     })
+}
+
+/// Like `hash_password`, on a new thread of low priority.
+#[napi]
+pub fn hash_password_in_background(
+    env: &Env,
+    password: Uint8Array,
+    cost: u32,
+) -> Result<Object<'_>> {
+    let password = password.to_vec();
+    run_in_background(env, HashTask { password, cost })
+}
+
+/// Like `verify_password`, on a new thread of low priority.
+#[napi]
+pub fn verify_password_in_background(
+    env: &Env,
+    password: Uint8Array,
+    hash: Uint8Array,
+) -> Result<Object<'_>> {
+    let (password, hash) = (password.to_vec(), hash.to_vec());
+    run_in_background(env, VerifyTask { password, hash })
+}
+
+/// Returns a promise for the task's result, or an error if no thread can be created. libuv's pool would not do: it has
+/// four threads, which file I/O needs, and a thread cannot regain its priority.
+fn run_in_background<T>(env: &Env, mut task: T) -> Result<Object<'_>>
+where
+    T: Task + 'static,
+    T::Output: ToNapiValue,
+{
+    // The thread is created first, because a promise that is never settled would keep the event loop alive.
+    let (sender, receiver) = mpsc::channel::<Box<dyn FnOnce() + Send>>();
+    std::thread::Builder::new()
+        .name("password".into())
+        .spawn(move || receiver.recv().map(|work| work()))?;
+    let (deferred, promise) = env.create_deferred()?;
+    let work = move || {
+        priority::lower_priority(BACKGROUND_NICENESS);
+        let result = task.compute();
+        deferred.resolve(move |_| result);
+    };
+    sender.send(Box::new(work)).expect("the thread waits");
+    Ok(promise)
 }
 
 pub struct HashTask {

@@ -8,6 +8,7 @@ import { copyOf, type Logger } from "../../platform/base/index.js";
 import { isNameTooLong, passwordBytesMax, type Tokens } from "../../state/auth/index.js";
 import {
   ErrAuthFailed,
+  ErrContextCanceled,
   ErrGrantAmbiguous,
   ErrNameTooLong,
   ErrPasswordTooLong,
@@ -36,6 +37,9 @@ type Credentials = Extract<AuthEvent, { type: "credentials" }>;
 type Grant = Extract<AuthEvent, { type: "grant" }>;
 type Change = Extract<AuthEvent, { type: "auth" }>;
 
+/** Maximum number of canceled logins that are remembered. Forgetting one costs at most a needless hash. */
+const canceledMax = 10_000;
+
 /** A login whose proposal is in flight. */
 interface Login extends Pick<Credentials, "user" | "password" | "revision"> {
   readonly sinceMs: number;
@@ -56,6 +60,10 @@ export class AuthService implements AuthListener {
   readonly #loginMsMax: number;
   /** Logins in flight, by call ID. */
   readonly #logins = new Map<number, Login>();
+  /** Logins whose password is queued or being verified, by call ID. */
+  readonly #verifying = new Map<number, AbortController>();
+  /** Other logins that were canceled, oldest first. The apply thread may still deliver their credentials. */
+  readonly #canceled = new Set<number>();
 
   constructor(server: EtcdServer, logger: Logger) {
     this.#server = server;
@@ -63,6 +71,19 @@ export class AuthService implements AuthListener {
     this.#logger = logger;
     this.#loginMsMax = 2 * requestTimeoutMs(server.config);
     server.core.subscribeToAuth(this);
+  }
+
+  /** Called for each Authenticate call, whose ID may have belonged to a canceled one. */
+  loginStarted(callId: number): void {
+    this.#canceled.delete(callId);
+  }
+
+  /** Called when the client of a login has gone. */
+  cancel(callId: number): void {
+    const verifying = this.#verifying.get(callId);
+    if (verifying !== undefined) return verifying.abort();
+    this.#canceled.add(callId);
+    if (this.#canceled.size > canceledMax) this.#canceled.delete(this.#canceled.values().next().value!);
   }
 
   userAdd(callId: number, caller: number, bytes: Uint8Array, start: number, end: number): void {
@@ -137,11 +158,16 @@ export class AuthService implements AuthListener {
   }
 
   async #verifyLogin({ callId, user, password, hash, revision }: Credentials): Promise<void> {
-    if (!(await this.#server.passwords.verify(password, hash))) {
+    if (this.#canceled.delete(callId)) throw new ErrContextCanceled();
+    const aborter = new AbortController();
+    this.#verifying.set(callId, aborter);
+    const verified = this.#server.passwords.verify(password, hash, aborter.signal);
+    if (!(await verified.finally(() => this.#verifying.delete(callId)))) {
       this.#logger.info("invalid password", { "user-name": user });
       this.#logger.warn("invalid authentication was requested", { user, error: ErrAuthFailed.message });
       throw new ErrAuthFailed();
     }
+    if (aborter.signal.aborted) throw new ErrContextCanceled();
     const sinceMs = this.#server.clock.nowMs();
     this.#logins.set(callId, { user, password, revision, sinceMs });
     // No event arrives if the proposal fails, so expire the entry after a timeout.

@@ -1,13 +1,21 @@
 /** Tests the checks that a call passes before it reaches its service. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { SimpleTokens } from "../../state/auth/index.js";
 import { silentLogger } from "../../platform/base/index.js";
-import { ErrDiverged, ErrNotCapable, ErrTooManyRequests, type EtcdError } from "../../proto/errors/index.js";
+import {
+  ErrAuthFailed,
+  ErrContextCanceled,
+  ErrDiverged,
+  ErrNotCapable,
+  ErrTooManyRequests,
+  type EtcdError,
+} from "../../proto/errors/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { CallKind } from "../../platform/native/index.js";
 import { encodeDeleteRangeRequest, encodePutRequest, encodeTxnRequest } from "../../proto/index.js";
-import { systemClock, type EtcdServer } from "../../server/index.js";
+import { systemClock, type AuthListener, type EtcdServer } from "../../server/index.js";
 import { RequestLog } from "../request-stats.js";
 import { callRecord } from "./call-record.test-support.js";
 import { Dispatcher } from "./dispatcher.js";
@@ -64,9 +72,12 @@ class Harness {
       calls: { send: () => this.reached.push("apply") },
       flush: () => {},
     },
-    subscribeToAuth: () => {},
+    subscribeToAuth: (listener: AuthListener) => void (this.#auth = listener),
     tenants: { subscribe: () => {} },
   };
+  /** The passwords that were hashed. */
+  readonly hashed: string[] = [];
+  #auth: AuthListener | undefined;
   readonly #batches: Uint8Array[] = [];
   readonly #dispatcher: Dispatcher;
 
@@ -82,6 +93,13 @@ class Harness {
       start: () => this.reached.push("snapshot") > 0,
       cancel: (callId: number) => this.reached.push(`snapshot ${callId} cancelled`),
     };
+    const verify = async (password: string, _hash: Uint8Array, signal: AbortSignal): Promise<boolean> => {
+      // Any other hash starts at once.
+      if (password === "waiting") await Promise.resolve();
+      if (signal.aborted) throw new ErrContextCanceled();
+      this.hashed.push(password);
+      return password !== "wrong";
+    };
     this.#dispatcher = new Dispatcher(
       // The fake has only the parts of the server that these calls use.
       {
@@ -91,6 +109,7 @@ class Harness {
         defragmentations: { subscribe: () => {} },
         config,
         snapshots,
+        passwords: { verify },
         tokens: new SimpleTokens(0, () => 0),
       } as unknown as EtcdServer,
       { drain: (into) => this.#drain(into), setHandshakeDelay: () => {} },
@@ -135,6 +154,11 @@ class Harness {
   cancel(callId: number, method: number): void {
     this.#batches.push(callRecord(callId, new Uint8Array(0), method, CallKind.Cancel));
     this.#dispatcher.wake();
+  }
+
+  /** Delivers a login's credentials, as the apply thread does. */
+  credentials(callId: number, password: string): void {
+    this.#auth!.authEvent({ type: "credentials", callId, user: "app", password, hash: key, revision: 1 });
   }
 
   #drain(into: Uint8Array): number {
@@ -288,4 +312,26 @@ test("a held call passes admission again, whatever it has waited for", () => {
     [1, 2, 3].map((callId) => ({ callId, error: new ErrDiverged() })),
   );
   assert.deepEqual(harness.reached, ["linearizable"]);
+});
+
+test("a login whose client has gone is not hashed, or not proposed if its hash has started", async () => {
+  const harness = new Harness();
+  const method = methodIndex("/etcdserverpb.Auth/Authenticate");
+  harness.allowProposals(Infinity);
+  for (const callId of [1, 2, 3, 4]) harness.call(callId, method);
+  harness.credentials(1, "running");
+  harness.credentials(2, "waiting");
+  for (const callId of [1, 2, 3, 4]) harness.cancel(callId, method);
+  harness.credentials(3, "still reading");
+  // A new call reuses the ID of a canceled one.
+  harness.call(4, method);
+  harness.credentials(4, "wrong");
+  await nextTurn();
+  assert.deepEqual(harness.hashed, ["running", "wrong"]);
+  assert.deepEqual(harness.proposed, []);
+  // The edge counts a canceled call toward its connection's limit until it gets a reply.
+  assert.deepEqual(
+    harness.errors.sort((a, b) => a.callId - b.callId).map(({ error }) => error.constructor),
+    [ErrContextCanceled, ErrContextCanceled, ErrContextCanceled, ErrAuthFailed],
+  );
 });

@@ -14,7 +14,7 @@ export type Scope = "all" | "none" | "serializable" | "serializableOrHealth";
 /** What the member needs to know about an RPC, other than its schema and its handler. */
 interface Traits {
   /** The thread or service that receives the later events of a call, such as its cancellation. */
-  readonly owner: "apply" | "http" | "leases" | "snapshots" | "cluster" | "health";
+  readonly owner: "apply" | "http" | "auth" | "leases" | "snapshots" | "cluster" | "health";
   /** The calls that are served in each of these roles and standings. See `MemberStatus`. */
   readonly onLearner: Scope;
   readonly onServingLearner: Scope;
@@ -79,7 +79,7 @@ const table = {
   "/etcdserverpb.Cluster/MemberRemove": { ...changesCluster, ...endsDispute },
   "/etcdserverpb.Cluster/MemberUpdate": changesCluster,
   "/etcdserverpb.Cluster/MemberPromote": changesCluster,
-  "/etcdserverpb.Auth/Authenticate": endsDispute,
+  "/etcdserverpb.Auth/Authenticate": { ...endsDispute, owner: "auth" },
   "/etcdserverpb.Auth/AuthStatus": {},
   "/etcdserverpb.Auth/AuthEnable": {},
   "/etcdserverpb.Auth/AuthDisable": {},

@@ -176,7 +176,7 @@ export class Router {
       "/etcdserverpb.Cluster/MemberRemove": () => this.#clusterCall("memberRemove"),
       "/etcdserverpb.Cluster/MemberUpdate": () => this.#clusterCall("memberUpdate"),
       "/etcdserverpb.Cluster/MemberPromote": () => this.#clusterCall("memberPromote"),
-      "/etcdserverpb.Auth/Authenticate": () => this.#linearizableCall(AuthenticateRequestDescriptor),
+      "/etcdserverpb.Auth/Authenticate": () => this.#authenticate(),
       "/etcdserverpb.Auth/AuthStatus": () => this.#linearizableCall(AuthStatusRequestDescriptor),
       "/etcdserverpb.Auth/AuthEnable": () => this.#proposeCall(AuthEnableRequestDescriptor, RequestField.AuthEnable),
       "/etcdserverpb.Auth/AuthDisable": () => this.#proposeCall(AuthDisableRequestDescriptor, RequestField.AuthDisable),
@@ -219,6 +219,7 @@ export class Router {
     const owners = {
       apply: null,
       http: this.#handedOver,
+      auth: this.#auth,
       leases: this.#leases,
       snapshots: server.snapshots,
       cluster: this.#cluster,
@@ -431,6 +432,11 @@ export class Router {
 
   #proposeCall(request: MessageDescriptor, field: number): void {
     if (this.#call.requireWellFormed(request)) this.#call.propose(field);
+  }
+
+  #authenticate(): void {
+    this.#auth.loginStarted(this.#call.record.callId);
+    this.#linearizableCall(AuthenticateRequestDescriptor);
   }
 
   #authCall(name: "userAdd" | "roleAdd" | "changePassword", request: MessageDescriptor): void {

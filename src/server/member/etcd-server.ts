@@ -94,7 +94,11 @@ export class EtcdServer {
     this.snapshots = storage.clientSnapshots;
     this.history = history;
     this.replies = new Replies(ports.sendReplies);
-    this.passwords = new Passwords(ports.jobs, config.bcryptCost);
+    this.passwords = new Passwords(ports.jobs, {
+      cost: config.bcryptCost,
+      threadsMax: ports.passwordThreads ?? 1,
+      nowMs: ports.clock.nowMs,
+    });
     this.#backups = storage.openBackups(history);
     const core = (this.core = this.#makeCore());
     const defragmentations = (this.defragmentations = new Defragmentations(this.replies));

@@ -33,6 +33,8 @@ export interface MemberPorts extends Omit<ServerDependencies, "methods" | "dataD
   /** Issues and verifies auth tokens, which need keys or secret randomness. */
   readonly tokens: Tokens;
   readonly jobs: Pick<JobPool, "hashPassword" | "verifyPassword" | "close">;
+  /** Number of passwords that may be hashed at a time. Default: 1. */
+  readonly passwordThreads?: number;
   readonly registry: Registry;
   readonly sendReplies: SendReplies;
   /** Opens or creates the member's data. */
