@@ -69,6 +69,16 @@ test("the proposals of a restarted follower are not mistaken for those of its pr
   for (let id = 5; id < 10; id++) assert.deepEqual(filter.accept(restarted.number(proposal(id), 0)), proposal(id));
 });
 
+test("a restarted follower recovers from an outdated first heartbeat", () => {
+  const [sender, filter] = connected();
+  const outdated = filter.confirmIn(heartbeat(1), false);
+  for (let id = 0; id < 5; id++) filter.accept(sender.number(proposal(id), 0));
+  const restarted = new ProposalSender(timeoutMs);
+  deliver(restarted, outdated);
+  deliver(restarted, filter.confirmIn(heartbeat(1), false));
+  assert.deepEqual(filter.accept(restarted.number(proposal(5), 0)), proposal(5));
+});
+
 test("no proposal is accepted twice under random loss, delay, duplication and restarts", () => {
   const prng = new SeededPrng(1);
   let [sender, filter] = connected();

@@ -81,7 +81,8 @@ export class ProposalSender {
   noteHeartbeat({ term, link }: Heartbeat, nowMs: number): void {
     if (term < this.#term || link === undefined || link.session === 0) return;
     const { session, expectedNumber: expected } = link;
-    if (session !== this.#session) {
+    // A late proposal from before this member's restart can raise the expected number above all of this run's.
+    if (session !== this.#session || expected > this.#next) {
       this.#startSession(session);
       // Skip the numbers that this member may have used before it restarted.
       this.#next = Math.max(this.#next, expected + 2 * retainedMax);
