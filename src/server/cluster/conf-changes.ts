@@ -44,7 +44,7 @@ const typeNames = ["ConfChangeAddNode", "ConfChangeRemoveNode", "ConfChangeUpdat
 interface ConfChangesOptions {
   readonly ids: RequestIdGenerator;
   readonly localId: bigint;
-  readonly raft: Pick<RaftLoop, "leader"> & {
+  readonly raft: Pick<RaftLoop, "leader" | "isInstalling"> & {
     readonly node: Pick<RaftNode, "propose" | "hasPendingConfChange">;
   };
   readonly requests: Pick<Requests, "flush">;
@@ -98,6 +98,8 @@ export class ConfChanges {
     for (const [id, { data, validate }] of this.#queued) {
       // The leader would refuse another change, and a follower would not learn of that.
       if (raft.node.hasPendingConfChange) return;
+      // The change would be validated against the members from before the snapshot.
+      if (raft.isInstalling) return;
       this.#queued.delete(id);
       const error = validate() ?? this.#submit(data);
       requests.flush();

@@ -76,6 +76,13 @@ test("promotes the demoted member again if its successor has been removed", (t) 
   assert.deepEqual([type, nodeId], [ConfChangeType.AddNode, 2n]);
 });
 
+test("takes no step while the members are those from before a snapshot", () => {
+  const { replacer, calls, raft } = harness([member(1n), member(2n, { replacedBy: 4n, isLearner: true }), member(4n)]);
+  Object.assign(raft, { isInstalling: true });
+  replacer.tick();
+  assert.deepEqual(calls, ["require true"]);
+});
+
 test("after a restart, requires support until the Raft log starts after the last ConfChangeV2", () => {
   const leave = EntryBatch.single({ term: 1, index: 90, type: EntryType.ConfChangeV2, data: new Uint8Array(0) });
   const { replacer, calls, raft } = harness([member(1n)], [leave]);

@@ -72,8 +72,8 @@ export class Replacer {
   }
 
   get #mayPropose(): boolean {
-    const { isLeader, node } = this.#options.raft;
-    return isLeader && !node.hasPendingConfChange && node.transferee === none;
+    const { isLeader, isInstalling, node } = this.#options.raft;
+    return isLeader && !isInstalling && !node.hasPendingConfChange && node.transferee === none;
   }
 
   /** The leader has a quorum of the old voters. With a new member that is ready, it also has one of the new voters. */

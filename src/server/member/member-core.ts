@@ -522,7 +522,8 @@ export class MemberCore implements RaftListener {
     this.#dependencies.stateChanged();
     if (event.clusterVersion !== null) this.#publisher.clusterVersionSet(event.clusterVersion);
     this.#publisher.membersChanged(event.members);
-    this.raft.applied();
+    this.raft.installed(event.index);
+    this.cluster.entriesApplied();
   }
 }
 

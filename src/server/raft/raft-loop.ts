@@ -93,6 +93,8 @@ export class RaftLoop {
   readonly #installs = new Fifo<{ readonly token: number; readonly index: number; readonly term: number }>();
   /** Index of the last snapshot that was, or is to be, installed. */
   #installIndex = 0;
+  /** Index of the last snapshot whose installation the apply thread has reported. */
+  #installedIndex = 0;
   readonly #confirmedReads = new Fifo<{ readonly context: Uint8Array; readonly index: number }>();
   /** The leader that the listener knows of. */
   #leader = none;
@@ -173,9 +175,9 @@ export class RaftLoop {
   needsSnapshot(index: number): boolean {
     return index === this.#installIndex && index > this.#options.apply.progress.flushedIndex;
   }
-  /** Whether a snapshot from the leader has been accepted, but not yet installed. */
+  /** Whether a snapshot from the leader has been accepted, but not yet installed. `ClusterView` then lags Raft. */
   get isInstalling(): boolean {
-    return this.needsSnapshot(this.#installIndex);
+    return this.#installedIndex < this.#installIndex || this.needsSnapshot(this.#installIndex);
   }
 
   /** Does all the work that results from the inputs so far. */
@@ -302,6 +304,12 @@ export class RaftLoop {
    */
   get storedIndex(): number {
     return Math.min(this.#options.apply.progress.appliedIndex, this.node.durableIndex);
+  }
+
+  /** Called when the main thread has adopted the state of the snapshot at `index`. */
+  installed(index: number): void {
+    this.#installedIndex = index;
+    this.applied();
   }
 
   /** Called when the apply thread reports progress. */
