@@ -126,6 +126,14 @@ export class Network {
       if (link.cutUntilMs > now) link.cutUntilMs = Infinity;
       if (link.congestedUntilMs > now) link.congestedUntilMs = Infinity;
     }
+    this.#world.timeline.after(this.#world.config.raftReadTimeout, () => this.#replaceSilentStreams());
+  }
+
+  /** A peer that still reads one stream closes the other if nothing arrives on it. The new one has room for an append. */
+  #replaceSilentStreams(): void {
+    for (const link of this.#allLinks)
+      if (link.congestion?.appendsMax === 0 && !link.congestion.dropsOthers)
+        link.congestion = { appendsMax: 1, dropsOthers: false };
   }
 
   /** Heals both directions between two members. */
