@@ -17,9 +17,10 @@ import type { PeerAddress } from "./peer-address.js";
 import { PeerAgent, PeerDialer } from "./peer-dialer.js";
 import { PeerServer, type PeerStreams } from "./peer-server.js";
 import { PeerTls } from "./peer-tls.js";
-import { callPeer, confirmAt, fetchStore, type PeerRpcOptions } from "./peer-rpc-client.js";
+import { callPeer, confirmAt, type PeerRpcOptions } from "./peer-rpc-client.js";
 import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerRpcResponse, PeerTopic } from "./peer-rpc.js";
 import { RemotePeer } from "./remote-peer.js";
+import { fetchStore } from "./store-download.js";
 import type { StreamKind } from "./stream-codec.js";
 import { keepAlivesPerTimeout } from "./stream-reader.js";
 import type { StreamRequest } from "./stream-writer.js";
@@ -193,7 +194,7 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
 
   fetchStore({ peerURLs }: Member, localId: bigint): Promise<SnapshotBytes | null> {
     const headers = { ...extensionHeaders, "X-Server-From": memberIdText(localId) };
-    return fetchStore(peerURLs, { ...this.#rpcOptions, headers });
+    return fetchStore(peerURLs, { ...this.#rpcOptions, headers, idleTimeoutMs: this.#options.idleTimeoutMs });
   }
 
   requireTenants(isRequired: boolean): void {

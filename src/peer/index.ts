@@ -32,3 +32,4 @@ export type {
 } from "./peer-rpc.js";
 export { ProposalFilter, ProposalSender } from "./numbered-proposals.js";
 export { Route, type Path } from "./route.js";
+export { TransferTimeouts } from "./transfer-timeouts.js";

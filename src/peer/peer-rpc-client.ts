@@ -1,5 +1,5 @@
 /** The client side of the peer RPCs: builds the HTTP requests and parses the responses. */
-import type { Agent, IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "node:http";
+import type { Agent, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http";
 import {
   ErrClusterIdMismatch,
   ErrCompacted,
@@ -48,10 +48,6 @@ import {
 } from "./peer-rpc.js";
 
 const responseBytesMax = 64 << 20;
-/**
- * Inactivity timeout for fetching a database. A peer may need this long before it sends the first byte of a large one.
- */
-const storeIdleTimeoutMs = 5 * 60_000;
 
 interface HttpResponse {
   readonly status: number;
@@ -285,38 +281,6 @@ export async function callPeer<T extends PeerTopic>(
 }
 
 /**
- * Downloads a peer's database file with GET /members/snapshot, an etcd-ts extension. Resolves with null if the peer
- * does not provide it.
- */
-export async function fetchStore(
-  peerUrls: readonly string[],
-  { headers, dialer, ownRequests }: PeerRpcOptions,
-): Promise<IncomingMessage | null> {
-  const path = "/members/snapshot";
-  const urls = new PeerUrls(peerUrls, dialer);
-  for (let tried = 0; tried < peerUrls.length; tried++) {
-    const url = urls.current;
-    const response = await ownRequests.withProof(path, (proof) => {
-      const request = urls.request({
-        method: "GET",
-        path,
-        headers: { ...headers, ...proof },
-        idleTimeoutMs: storeIdleTimeoutMs,
-      });
-      return new Promise<IncomingMessage | null>((resolve) => {
-        request.once("response", resolve);
-        request.once("error", () => resolve(null));
-        request.end();
-      });
-    });
-    if (response?.statusCode === 200) return response;
-    response?.destroy();
-    urls.reportFailure(url);
-  }
-  return null;
-}
-
-/**
  * Asks the process at these peer URLs whether it sent a request that this member received, and returns true if it did.
  * `claim` holds that request's path and nonce. See caller-proof.ts.
  */
@@ -365,7 +329,7 @@ async function onPooledConnection(
   }
 }
 
-function sendOnce(
+export function sendOnce(
   urls: PeerUrls,
   { body, ...options }: RequestWithBody,
   { dialMs, responseMs }: Limits,

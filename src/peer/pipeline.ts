@@ -13,15 +13,12 @@ import type { SnapshotBytes } from "./network.js";
 import { historyHeaders, identityHeaders, wholeBody, type LocalMember, type PeerUrls } from "./peer-client.js";
 import { PeerAgent } from "./peer-dialer.js";
 import { removedSender } from "./peer-error-texts.js";
+import { transferIdleTimeoutMs, TransferTimeouts } from "./transfer-timeouts.js";
 import { toWire } from "./wire-message.js";
 
 const postsMax = 4;
 const waitingMax = 64;
 const responseBytesMax = 1 << 16;
-/** Inactivity timeout of a snapshot request. It is long because the peer may be writing a large file to its disk. */
-const snapshotIdleTimeoutMs = 5 * 60_000;
-/** Additional time per GiB for the response to a snapshot. The peer first syncs the file, and reads all of it again. */
-const snapshotCheckMsPerGiB = 30_000;
 const lengthBytes = 8;
 
 /** Thrown when a peer reports that this member was removed from the cluster. */
@@ -40,6 +37,7 @@ interface PipelineOptions {
 }
 
 export class Pipeline {
+  readonly snapshotTimeouts: TransferTimeouts;
   readonly #options: PipelineOptions;
   readonly #agent = new PeerAgent({ keepAlive: true, maxSockets: postsMax });
   readonly #waiting: Message[] = [];
@@ -48,6 +46,7 @@ export class Pipeline {
 
   constructor(options: PipelineOptions) {
     this.#options = options;
+    this.snapshotTimeouts = new TransferTimeouts(options.idleTimeoutMs);
   }
 
   /** Returns whether Raft may add an append. Half of the queue stays free for other messages. */
@@ -61,14 +60,6 @@ export class Pipeline {
     this.#waiting.push(message);
     this.#next();
     return true;
-  }
-
-  /**
-   * Called when a probe fails, or the peer opens a stream. A reset of its host would not have closed the connection of a
-   * snapshot, so a transfer now fails unless it makes progress within the ordinary timeout.
-   */
-  peerMayHaveReset(): void {
-    for (const request of this.#snapshotRequests) request.setTimeout(this.#options.idleTimeoutMs);
   }
 
   stop(): void {
@@ -110,9 +101,10 @@ export class Pipeline {
     const head = encodeMessage(toWire(message));
     const length = Buffer.alloc(lengthBytes);
     length.writeUInt32BE(head.length, 4);
-    const request = this.#startRequest("/raft/snapshot", "application/octet-stream", snapshotIdleTimeoutMs);
+    const request = this.#startRequest("/raft/snapshot", "application/octet-stream", transferIdleTimeoutMs);
     const response = responseOf(request);
     this.#snapshotRequests.add(request.once("close", () => this.#snapshotRequests.delete(request)));
+    this.snapshotTimeouts.progressed(request.once("close", () => this.snapshotTimeouts.closed(request)));
     // A response before the end of the upload means that the peer has rejected the snapshot.
     const earlyResponse = response.then(() => "answered" as const);
     earlyResponse.catch(() => {});
@@ -124,9 +116,9 @@ export class Pipeline {
       if (request.write(chunk)) continue;
       const next = await Promise.race([once(request, "drain"), earlyResponse]);
       if (next === "answered") break;
-      request.setTimeout(snapshotIdleTimeoutMs);
+      this.snapshotTimeouts.progressed(request);
     }
-    request.setTimeout(snapshotIdleTimeoutMs + Math.ceil((bytes / 2 ** 30) * snapshotCheckMsPerGiB));
+    this.snapshotTimeouts.progressed(request, bytes);
     request.end();
     await this.#check(await response);
     return bytes;

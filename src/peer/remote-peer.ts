@@ -159,7 +159,7 @@ export class RemotePeer {
     this.#advertisesRelay = request.relays;
     this.supportsReplacement = request.supportsReplacement;
     this.supportsConditions = request.supportsConditions;
-    this.#pipeline.peerMayHaveReset();
+    this.#pipeline.snapshotTimeouts.peerMayHaveReset();
     this.#mustResend ||= kind === StreamKind.Message && this.#path === null;
     (kind === StreamKind.MsgApp ? this.#appends : this.#others).attach(request);
   }
@@ -343,7 +343,7 @@ export class RemotePeer {
     const headers = { ...identityHeaders(local), ...(local.guard && { [reportHeader]: "true" }) };
     const times = metrics.roundTrips.with(toLabel(id));
     return new Prober(id, this.#urls, logger, times, { agent, headers }, (report) => {
-      if (report === null) return this.#pipeline.peerMayHaveReset();
+      if (report === null) return this.#pipeline.snapshotTimeouts.peerMayHaveReset();
       metrics.offline.with(toLabel(id)).set(Number(report.offline === true));
       local.guard?.reported(id, report);
     });
