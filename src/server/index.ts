@@ -18,7 +18,7 @@ export {
   type MemberIdentity,
 } from "./bootstrap/bootstrap.js";
 export { compareSamples } from "./divergence/samples.js";
-export { DataDirError } from "./disk/data-access.js";
+export { DataDirError, LogLossError } from "./disk/data-access.js";
 export { convertInPlace, convertInto, type Conversion } from "./offline/conversion.js";
 export type { Converted } from "./offline/converted.js";
 export { pairIdBytes } from "./disk/data-dir.js";
@@ -32,6 +32,11 @@ export { lockStoppedMember, readMemberLog } from "./offline/stopped-member.js";
 export { salvageSnapshot } from "./recovery/salvage.js";
 export { boltCopyOf } from "./offline/to-etcd.js";
 export { verifyWalMatchesBackend } from "./recovery/wal-backend-check.js";
+export { planMember } from "./bootstrap/join.js";
+export { HistoryFile } from "./divergence/history-file.js";
+export type { JoinPorts, SnapshotDownloads } from "./recovery/ports.js";
+export { recoveryFrom } from "./recovery/recovery-policy.js";
+export { recordPeerSnapshot, restoreFromPeer } from "./recovery/repair.js";
 export { EtcdServer } from "./member/etcd-server.js";
 export type { ConfChangeDone, ConfChangeOutcome } from "./cluster/conf-changes.js";
 export type { MemberCore, AuthListener } from "./member/member-core.js";

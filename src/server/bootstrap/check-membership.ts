@@ -6,10 +6,9 @@
  * Thread: main, at startup.
  */
 import type { PeerNetwork } from "../../peer/index.js";
-import { EntryType } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
-import { ConfChangeType, decodeRaftConfChange } from "../../proto/index.js";
-import { parseConfChangeContext, type Member } from "../../state/membership/index.js";
+import { ConfChangeType } from "../../proto/index.js";
+import { confChangesIn, type Member } from "../../state/membership/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HistoryFile } from "../divergence/history-file.js";
 import { sharesId } from "../divergence/history.js";
@@ -76,22 +75,18 @@ export function committedMembership({ log, ready }: Pick<StoredState, "log" | "r
 } {
   const members = new Map(ready.members.map((member) => [member.id, member]));
   const removed = new Set(ready.removedMembers);
-  for (const { firstIndex, count, types, bytes, ends } of log.batches) {
-    const end = Math.min(count, (log.hardState?.commit ?? 0) + 1 - firstIndex);
-    for (let i = Math.max(0, ready.consistentIndex + 1 - firstIndex); i < end; i++) {
-      if (types[i] !== EntryType.ConfChange) continue;
-      const { type, nodeId = 0n, context } = decodeRaftConfChange(bytes, i === 0 ? 0 : ends[i - 1], ends[i]);
-      if (type === ConfChangeType.RemoveNode) {
-        // Its context is a condition, which may not hold.
-        if (context?.length) continue;
-        members.delete(nodeId);
-        removed.add(nodeId);
-      } else if (context !== undefined && !removed.has(nodeId)) {
-        const { member, isPromote } = parseConfChangeContext(context);
-        const known = members.get(nodeId);
-        if (isPromote && known !== undefined) members.set(nodeId, { ...known, isLearner: false });
-        else if (!isPromote && ![...members.values()].map(urlsOf).includes(urlsOf(member))) members.set(nodeId, member);
-      }
+  for (const [index, { type, nodeId, context }] of confChangesIn(log.batches, log.hardState?.commit ?? 0)) {
+    if (index <= ready.consistentIndex) continue;
+    if (type === ConfChangeType.RemoveNode) {
+      // Its context is a condition, which may not hold.
+      if (context !== null) continue;
+      members.delete(nodeId);
+      removed.add(nodeId);
+    } else if (context !== null && !removed.has(nodeId)) {
+      const { member, isPromote } = context;
+      const known = members.get(nodeId);
+      if (isPromote && known !== undefined) members.set(nodeId, { ...known, isLearner: false });
+      else if (!isPromote && ![...members.values()].map(urlsOf).includes(urlsOf(member))) members.set(nodeId, member);
     }
   }
   return { members: [...members.values()], removed };

@@ -24,29 +24,21 @@ import {
 import { discoverCluster } from "./discovery.js";
 import { fetchClusterMembers, requestFromPeer } from "./peer-requests.js";
 import { StartupResolver } from "./peer-url-match.js";
-import { hasStarted, rejoin } from "../recovery/rejoin.js";
+import type { JoinPorts } from "../recovery/ports.js";
+import { hasStarted, rejoin, replaceSelf } from "../recovery/rejoin.js";
 import { clusterFromDns } from "./srv.js";
 import { waitForPeers } from "./wait-for-peers.js";
 
-interface PlanMemberOptions {
-  readonly config: Config;
-  readonly network: PeerNetwork;
-  readonly logger: Logger;
-  /** Whether this member previously had data and lost it. */
-  readonly isRejoining?: boolean;
-}
-
 /**
  * Decides which member of which cluster this process becomes. Throws `BootstrapError` if the configuration or the
- * running cluster does not include this member.
+ * running cluster does not include this member. `isRejoining` says that the member has had data, and lost it.
  */
-export async function planMember({
-  config,
-  network,
-  logger,
-  isRejoining = false,
-}: PlanMemberOptions): Promise<NewMember> {
-  const names = new StartupResolver(logger);
+export async function planMember(
+  ports: JoinPorts,
+  { isRejoining }: { readonly isRejoining: boolean },
+): Promise<NewMember> {
+  const { config, network, logger } = ports;
+  const names = new StartupResolver(logger, ports.resolveHost);
   const spec = await resolveClusterSpec(config, logger, names);
   const { members, self } = initialMembers(config, spec);
   const peers = members.filter((member) => member !== self);
@@ -54,11 +46,13 @@ export async function planMember({
     const mayBootstrap = config.initialClusterState === "new" && config.expectedHistory === "" && !isRejoining;
     // A mistake in the URLs would otherwise show only once every peer is running.
     if (mayBootstrap) await checkAdvertised(config, self, names);
-    return waitForPeers({ members, self, mayBootstrap }, { config, logger, network });
+    return waitForPeers({ members, self, mayBootstrap }, ports);
   }
   if (config.rejoinAfterLoss || isRejoining) {
     const cluster = await fetchClusterMembers(network, peers);
-    const rejoined = cluster === null ? null : await rejoin(cluster, self, { config, logger, network });
+    // A member can vote and acknowledge entries before the cluster lists it as started, so no listed ID is safe then.
+    if (cluster !== null && isRejoining) return replaceSelf(cluster, self, ports);
+    const rejoined = cluster === null ? null : await rejoin(cluster, self, ports);
     if (rejoined !== null) return rejoined;
     if (isRejoining) {
       throw new BootstrapError(

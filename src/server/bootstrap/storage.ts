@@ -9,7 +9,7 @@ import type { InstallMark } from "../../apply/index.js";
 import { silentLogger } from "../../platform/base/index.js";
 import type { JobPool } from "../../jobs/index.js";
 import { confChangesIn, memberIdText, type Member } from "../../state/membership/index.js";
-import { beginCheck, lmdbBackendDefaults, StoreCorruptError } from "../../storage/backend/index.js";
+import { beginCheck, lmdbBackendDefaults } from "../../storage/backend/index.js";
 import { snapshotPath } from "../../storage/snap/index.js";
 import { Wal, WalCorruptError, type WalOptions } from "../../storage/wal/index.js";
 import { classifyDataDir } from "../disk/directory-state.js";
@@ -22,14 +22,16 @@ import {
   type MemberIdentity,
   type NewMember,
 } from "./bootstrap.js";
-import { DataDirError, LogLossError } from "../disk/data-access.js";
+import { DataDirError } from "../disk/data-access.js";
 import { HistoryFile } from "../divergence/history-file.js";
 import { memberPaths } from "../disk/member-paths.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { checkMembership, committedMembership, hasExpectedHistory } from "./check-membership.js";
 import { planMember } from "./join.js";
-import { configuredPeers, restoreFromPeer, type RestoredState } from "../recovery/repair.js";
+import { MemberRemovedError, recoveryFrom } from "../recovery/recovery-policy.js";
+import { recordPeerSnapshot, restoreFromPeer } from "../recovery/repair.js";
+import { FileDownloads, systemJoinPorts } from "../recovery/system-ports.js";
 import { prepareDataDir } from "./prepare-data-dir.js";
 import {
   beginBootstrap,
@@ -81,9 +83,6 @@ export interface OpenedStorage {
   readonly logBytesMax: number;
 }
 
-/** The data is that of a former member of the expected cluster, as after that cluster has shrunk and grown again. */
-class MemberRemovedError extends DataDirError {}
-
 type OpenedFiles = Omit<OpenedStorage, "isNew">;
 
 /**
@@ -99,13 +98,9 @@ export async function openStorage(dependencies: Dependencies, hooks: StorageHook
     return { ...(await (isNew ? create : reopen)(dependencies, hooks, held)), isNew };
   } catch (error) {
     dataDir?.release();
-    const isRemoved = error instanceof MemberRemovedError;
-    const isLoss = isRemoved || error instanceof LogLossError || error instanceof WalCorruptError;
-    // With --force-new-cluster, this member's data is the only copy.
-    const mayRejoin = config.rejoinAfterLoss && !config.forceNewCluster && configuredPeers(config).length > 0;
-    if (!isLoss || !mayRejoin || classifyDataDir(memberPaths(config.dataDir, config.walDir)).isQuarantined)
-      throw withAdvice(error);
-    if (isRemoved)
+    const isQuarantined = (): boolean => classifyDataDir(memberPaths(config.dataDir, config.walDir)).isQuarantined;
+    if (recoveryFrom(error, config, isQuarantined) !== "rejoin") throw withAdvice(error);
+    if (error instanceof MemberRemovedError)
       logger.warn("this member was removed; it will join as a new member, and move its data to member.lost");
     else
       logger.error("the WAL has lost entries; this member will rejoin the cluster as a new member", {
@@ -124,7 +119,7 @@ export async function openStorage(dependencies: Dependencies, hooks: StorageHook
 async function rejoinAndSetAside(dependencies: Dependencies): Promise<NewMember> {
   const held = holdDataDir(dependencies.config, silentLogger);
   try {
-    const rejoined = await planMember({ ...dependencies, isRejoining: true });
+    const rejoined = await planMember(systemJoinPorts(dependencies), { isRejoining: true });
     setAside(held.paths);
     return rejoined;
   } finally {
@@ -146,7 +141,7 @@ function withAdvice(error: unknown): unknown {
 async function create(dependencies: Dependencies, hooks: StorageHooks, dataDir: HeldDataDir): Promise<OpenedFiles> {
   const { isRejoining } = classifyDataDir(dataDir.paths);
   const { founders, joined, memberId, clusterId } =
-    dependencies.rejoined ?? (await planMember({ ...dependencies, isRejoining }));
+    dependencies.rejoined ?? (await planMember(systemJoinPorts(dependencies), { isRejoining }));
   const identity = { memberId, clusterId };
   beginBootstrap(dataDir.paths);
   const log = new ReplayedLog();
@@ -228,16 +223,11 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
   const start = (): ReturnType<typeof startApply> =>
     startApply(dependencies, hooks, dataDir, identity, pendingInstallMark(dataDir, log), log);
   const { client: apply, ready } = await start().catch(async (error: unknown) => {
-    if (!(error instanceof StoreCorruptError) || config.forceNewCluster || configuredPeers(config).length === 0)
-      throw error;
-    // The data of a quarantined member may exist nowhere else.
-    if (isQuarantined) throw error;
+    if (recoveryFrom(error, config, () => isQuarantined) !== "repair") throw error;
     const history = config.divergenceCheck ? historyUpTo(log.hardState?.commit ?? 0) : undefined;
-    logger.error("database is corrupt; repairing from a peer's snapshot", { error: error.message });
-    const peerSnapshot = await restoreFromPeer(
-      { ...dependencies, identity, history, snapDir: dataDir.paths.snapDir },
-      log,
-    );
+    logger.error("database is corrupt; repairing from a peer's snapshot", { error: (error as Error).message });
+    const downloads = new FileDownloads({ ...dependencies, identity, snapDir: dataDir.paths.snapDir });
+    const peerSnapshot = await restoreFromPeer({ ...dependencies, identity, history, downloads }, log);
     if (peerSnapshot !== null) await write(() => recordPeerSnapshot(wal, peerSnapshot));
     beginRepair(dataDir.paths, pairId);
     return start();
@@ -276,11 +266,6 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     "consistent-index": ready.consistentIndex,
   });
   return { dataDir, identity, wal, log, apply, ready, joined: [], logBytesMax: dataDir.logShares.logBytesMax };
-}
-
-function recordPeerSnapshot(wal: Wal, { mark, resetTo }: RestoredState): void {
-  if (resetTo === null) wal.appendSnapshotMark(mark, 0);
-  else wal.appendInstall(mark, resetTo, 0);
 }
 
 /**

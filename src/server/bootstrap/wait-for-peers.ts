@@ -9,11 +9,9 @@
  *
  * Thread: main, at startup.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { PeerNetwork } from "../../peer/index.js";
-import type { Logger } from "../../platform/base/index.js";
-import type { Config } from "../../platform/config/index.js";
 import type { Member } from "../../state/membership/index.js";
+import type { JoinPorts } from "../recovery/ports.js";
 import { replaceSelf } from "../recovery/rejoin.js";
 import { BootstrapError, planFoundingMember, type NewMember } from "./bootstrap.js";
 import { fetchClusterMembers, requestFromPeer } from "./peer-requests.js";
@@ -31,22 +29,16 @@ interface InitialCluster {
   readonly mayBootstrap: boolean;
 }
 
-interface Dependencies {
-  readonly config: Config;
-  readonly logger: Logger;
-  readonly network: PeerNetwork;
-}
-
 /** Returns the identity of this member, which has no data, once its peers have settled it. */
-export async function waitForPeers(cluster: InitialCluster, dependencies: Dependencies): Promise<NewMember> {
+export async function waitForPeers(cluster: InitialCluster, ports: JoinPorts): Promise<NewMember> {
   const founding = planFoundingMember(cluster.members, cluster.self);
-  if (cluster.mayBootstrap) dependencies.network.announceFounder(founding);
-  for (let logged = { reason: "", atMs: 0 }; ; await sleep(retryMs)) {
-    const outcome = await attempt(cluster, founding, dependencies);
+  if (cluster.mayBootstrap) ports.network.announceFounder(founding);
+  for (let logged = { reason: "", atMs: 0 }; ; await ports.sleep(retryMs)) {
+    const outcome = await attempt(cluster, founding, ports);
     if (typeof outcome !== "string") return outcome;
-    if (outcome === logged.reason && performance.now() - logged.atMs < reminderMs) continue;
-    logged = { reason: outcome, atMs: performance.now() };
-    dependencies.logger.warn("this member has no data and is waiting for its peers", { reason: outcome });
+    if (outcome === logged.reason && ports.nowMs() - logged.atMs < reminderMs) continue;
+    logged = { reason: outcome, atMs: ports.nowMs() };
+    ports.logger.warn("this member has no data and is waiting for its peers", { reason: outcome });
   }
 }
 
@@ -54,9 +46,9 @@ export async function waitForPeers(cluster: InitialCluster, dependencies: Depend
 async function attempt(
   { members, self, mayBootstrap }: InitialCluster,
   founding: NewMember,
-  dependencies: Dependencies,
+  ports: JoinPorts,
 ): Promise<NewMember | string> {
-  const { network } = dependencies;
+  const { network } = ports;
   const peers = members.filter((member) => member !== self);
   const states = await Promise.all(peers.map((peer) => stateOf(peer, founding.clusterId, network)));
   const inState = (state: PeerState): Member[] => peers.filter((_, i) => states[i] === state);
@@ -66,10 +58,10 @@ async function attempt(
     // A request to a peer that is down, or has no data either, would only time out.
     const absent = new Set(peers.filter((_, i) => states[i] !== "history").flatMap(({ peerURLs }) => peerURLs));
     try {
-      return await replaceSelf(running, self, dependencies, absent);
+      return await replaceSelf(running, self, ports, absent);
     } catch (error) {
       if (!(error instanceof BootstrapError)) throw error;
-      await sleep(rejoinRetryMs);
+      await ports.sleep(rejoinRetryMs);
       return error.message;
     }
   }

@@ -274,11 +274,12 @@ test("a repeated replacement of a removed member accepts only its own successor,
   assert.deepEqual([harness.results, harness.proposed], [["ok"], []]);
 });
 
-test("continues a replacement in place that was interrupted after the removal", () => {
+test("continues a replacement in place that was interrupted after the removal, even next to a read replica", () => {
   const harness = withPeers(three, 2n);
-  harness.view.setMembers(three.slice(0, 2));
+  harness.view.setMembers([...three.slice(0, 2), replica]);
   replace(harness, 3n, "http://m3:1", true);
   assert.equal(contextOf(harness).member.id, successorIdOf(3n, ["http://m3:1"], new Set()));
+  assert.equal(harness.proposed[0]!.change.validate!(), null);
 });
 
 test("abandons a replacement only while the new member is a learner", () => {

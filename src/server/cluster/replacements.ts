@@ -83,9 +83,10 @@ export class Replacements {
     const { reconfiguration } = this.#options;
     const urls = parsePeerUrls(peerURLs);
     if (urls === null) return done(rejected(new ErrMemberBadUrls()), null);
-    const learner = reconfiguration.newMember(urls, true);
-    const finish: ConfChangeDone = (outcome) => done(outcome, learner);
     const previous = this.#memberAt(urls);
+    const learner =
+      previous === undefined ? reconfiguration.newMember(urls, true) : this.#newSuccessor(previous.id, urls);
+    const finish: ConfChangeDone = (outcome) => done(outcome, learner);
     if (previous === undefined) this.#addLearner(learner, finish);
     else if (previous.isLearner || this.#hasRoom) this.#replaceInPlace(previous.id, learner, finish);
     else finish(rejected(new ErrTooManyLearners()));

@@ -1,11 +1,14 @@
-/** Tests the identity chosen for a member without data, in the cases that make no membership change. */
+/** Tests the identity chosen for a member without data. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { makeConfig } from "../../platform/config/index.js";
 import type { Member } from "../../state/membership/index.js";
-import { NoNetwork } from "../../peer/index.js";
+import { NoNetwork, type PeerNetwork } from "../../peer/index.js";
+import { planMember } from "../bootstrap/join.js";
+import type { JoinPorts } from "./ports.js";
 import { rejoin } from "./rejoin.js";
+import { systemJoinPorts } from "./system-ports.js";
 
 const member = (id: bigint, fields: Partial<Member> = {}): Member => ({
   id,
@@ -15,12 +18,31 @@ const member = (id: bigint, fields: Partial<Member> = {}): Member => ({
   isLearner: false,
   ...fields,
 });
-const dependencies = { config: makeConfig(new Map()), logger: silentLogger, network: new NoNetwork(silentLogger) };
 const unstarted = { name: "", clientURLs: [] };
 const self = member(1n, { clientURLs: [] });
+const newId = 100n;
+
+/** Returns ports on which each peer lists `membersAt(id)`. Only those in `quorum` can read linearizably, or replace. */
+function portsWith(membersAt: (id: bigint) => Member[], quorum = [2n, 3n]): JoinPorts {
+  const sendRequest: PeerNetwork["sendRequest"] = ({ id }, { topic }, done) => {
+    const respond = (value: unknown): void => done({ value } as Parameters<typeof done>[0]);
+    if (topic === "members") respond({ clusterId: 9n, members: membersAt(id) });
+    else if (quorum.includes(id)) respond(topic === "replaceMember" && newId);
+    else done(null);
+  };
+  const config = { ...makeConfig(new Map()), name: "m1", initialCluster: "m1=http://m1:2380,m2=http://m2:2380" };
+  const network = Object.assign(new NoNetwork(silentLogger), { sendRequest });
+  const connect: JoinPorts["connect"] = () => ({ invoke: () => Promise.reject(new Error("timeout")), close: () => {} });
+  return { ...systemJoinPorts({ config, logger: silentLogger, network }), connect };
+}
 
 test("a late initial member bootstraps normally, and an added member that never started joins under its new ID", async () => {
-  const rejoinWith = (...members: Member[]) => rejoin({ clusterId: 9n, members }, self, dependencies);
+  const rejoinWith = (...members: Member[]) =>
+    rejoin(
+      { clusterId: 9n, members },
+      self,
+      portsWith(() => members),
+    );
   assert.equal(
     await rejoinWith(member(1n, { clientURLs: [] }), member(2n, { clientURLs: [] })),
     null,
@@ -38,5 +60,57 @@ test("a late initial member bootstraps normally, and an added member that never 
 
 test("fails if there is no voter to request the membership change from", async () => {
   const other = member(2n, { clientURLs: ["http://127.0.0.1:1"], isLearner: true });
-  await assert.rejects(rejoin({ clusterId: 9n, members: [member(1n), other] }, self, dependencies), /cannot rejoin/);
+  await assert.rejects(
+    rejoin(
+      { clusterId: 9n, members: [member(1n), other] },
+      self,
+      portsWith(() => []),
+    ),
+    /cannot rejoin/,
+  );
+});
+
+const listing = (id: bigint, fields: Partial<Member>): Member[] => [
+  member(id, { ...fields, peerURLs: self.peerURLs }),
+  member(2n),
+  member(3n),
+];
+
+test("does not reuse an ID that only an outdated peer lists as unstarted", async () => {
+  for (const [id, isLearner] of [
+    [1n, false],
+    [7n, false],
+    [7n, true],
+  ] as const) {
+    const members = listing(id, { ...unstarted, isLearner });
+    const ports = portsWith((peer) => (peer === 2n ? members : listing(id, {})), [3n]);
+    assert.equal((await rejoin({ clusterId: 9n, members }, self, ports))?.memberId, newId);
+  }
+});
+
+test("without a quorum, an added voter joins, because the quorum may need it, and a learner does not", async () => {
+  const join = (members: Member[]) =>
+    rejoin(
+      { clusterId: 9n, members },
+      self,
+      portsWith(() => members, []),
+    );
+  assert.equal((await join(listing(7n, unstarted)))?.memberId, 7n);
+  await assert.rejects(join(listing(7n, { ...unstarted, isLearner: true })), /no quorum/);
+});
+
+test("a member that has had data needs a new ID from a quorum, even if it is listed as unstarted", async () => {
+  const plan = (quorum: bigint[]) =>
+    planMember(
+      portsWith(() => listing(7n, unstarted), quorum),
+      { isRejoining: true },
+    );
+  assert.equal((await plan([2n, 3n])).memberId, newId);
+  await assert.rejects(plan([]), /no quorum.*move its old data away/);
+});
+
+test("a peer that still lists the predecessor does not keep an added voter from joining", async () => {
+  const members = listing(7n, unstarted);
+  const ports = portsWith((peer) => (peer === 2n ? members : listing(1n, {})), []);
+  assert.equal((await rejoin({ clusterId: 9n, members }, self, ports))?.memberId, 7n);
 });

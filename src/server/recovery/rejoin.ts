@@ -3,19 +3,15 @@
  * no longer has, so it must not vote again. It rejoins under a new ID: the old member is removed and a learner with the
  * same URLs is added, which requests its promotion once it has caught up. Thread: main, at startup.
  */
-import { setTimeout as sleep } from "node:timers/promises";
-import type { Logger } from "../../platform/base/index.js";
-import { GrpcClient } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { ErrTooManyLearners, ErrUnhealthy, ErrUserEmpty } from "../../proto/errors/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
-import type { ClusterMembers, PeerRpcResponse, PeerNetwork } from "../../peer/index.js";
+import type { ClusterMembers, PeerNetwork } from "../../peer/index.js";
 import { clusterRpc } from "../../proto/index.js";
-import { memberClientOptions } from "../../platform/tls/index.js";
 import { BootstrapError, type NewMember } from "../bootstrap/bootstrap.js";
+import { fetchClusterMembers, requestFromPeer } from "../bootstrap/peer-requests.js";
+import type { ApiClient, JoinPorts } from "./ports.js";
 
-/** Timeout for a membership change requested from a peer. */
-const changeTimeoutMs = 10_000;
 /** How long to retry on "unhealthy cluster". Members reject changes until they have been connected for five seconds. */
 const unhealthyMsMax = 30_000;
 const retryMs = 1000;
@@ -33,28 +29,39 @@ interface Removal {
   isRequested: boolean;
 }
 
-interface Dependencies {
-  readonly config: Config;
-  readonly logger: Logger;
-  readonly network: Pick<PeerNetwork, "sendRequest">;
-}
-
 /**
- * Determines the identity under which `self`, which has no data, joins an existing cluster. Returns null if it should
- * instead take part in the cluster's initial bootstrap.
+ * Determines the identity under which `self`, whose data directory is empty, joins an existing cluster. Returns null if
+ * it should instead take part in the cluster's initial bootstrap.
  */
-export async function rejoin(
-  { clusterId, members }: ClusterMembers,
-  self: Member,
-  { config, logger, network }: Dependencies,
-): Promise<NewMember | null> {
+export async function rejoin(cluster: ClusterMembers, self: Member, ports: JoinPorts): Promise<NewMember | null> {
+  const { clusterId, members } = cluster;
   const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
   if (peers.length === 0) return null;
   const previous = members.find((member) => urlsOf(member) === urlsOf(self));
   // An initial member that starts late, or a member that was added but has never started.
-  if (previous !== undefined && !hasStarted(previous))
+  if (previous !== undefined && !hasStarted(previous) && (await isStillUnstarted(previous, members, ports.network)))
     return previous.id === self.id ? null : { founders: [], joined: peers, memberId: previous.id, clusterId };
-  return replaceSelf({ clusterId, members }, self, { config, logger, network });
+  return replaceSelf(cluster, self, ports);
+}
+
+/**
+ * Checks one peer's statement that `entry` has never started, because that peer may be out of date. For a learner, only
+ * peers that have completed a linearizable read count. A quorum may need a voter, so there every peer that responds does.
+ */
+async function isStillUnstarted(entry: Member, members: readonly Member[], network: PeerNetwork): Promise<boolean> {
+  const membersAt = async (peer: Member): Promise<readonly Member[]> => {
+    // etcd too serves this request after a linearizable read.
+    if (entry.isLearner && (await requestFromPeer(network, peer, { topic: "downgradeEnabled" })) === null) return [];
+    return (await fetchClusterMembers(network, [peer]))?.members ?? [];
+  };
+  const lists = await Promise.all(members.filter((member) => member !== entry).map(membersAt));
+  const listed = lists.flat().filter((member) => urlsOf(member) === urlsOf(entry));
+  if (listed.length === 0)
+    throw new BootstrapError(
+      `cannot join as member ${memberIdText(entry.id)}: the cluster may have no quorum, or has removed it`,
+    );
+  // Without a linearizable read, another ID may be that of the member's predecessor.
+  return listed.every((member) => (member.id === entry.id ? !hasStarted(member) : !entry.isLearner));
 }
 
 /**
@@ -64,18 +71,19 @@ export async function rejoin(
 export async function replaceSelf(
   { clusterId, members }: ClusterMembers,
   self: Member,
-  { config, logger, network }: Dependencies,
+  ports: JoinPorts,
   absentUrls: ReadonlySet<string> = new Set(),
 ): Promise<NewMember> {
+  const { config, logger, network } = ports;
   const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
   const previous = members.find((member) => urlsOf(member) === urlsOf(self));
   const failures: string[] = [];
   const removal: Removal = { isRequested: false };
   const voters = peers.filter(({ isLearner, peerURLs }) => !isLearner && !peerURLs.some((url) => absentUrls.has(url)));
   for (const { other, url } of voters.flatMap((each) => each.clientURLs.map((one) => ({ other: each, url: one })))) {
-    const client = new GrpcClient(url, changeTimeoutMs, memberClientOptions(config));
+    const client = ports.connect({ member: other, url });
     try {
-      const memberId = await retryWhileUnhealthy(async () => {
+      const memberId = await retryWhileUnhealthy(ports, async () => {
         const id = await replaceAsMember(network, other, self);
         if (id !== null) return id;
         // With authentication, the client API could not tell this.
@@ -96,7 +104,9 @@ export async function replaceSelf(
   }
   const reasons = failures.join("; ") || "no started voter responds";
   const hint = previous === undefined && failures.length > 0 ? "" : "the cluster may have no quorum: ";
-  throw new BootstrapError(`cannot rejoin as a new member: ${hint}${reasons}`);
+  const isAdded = previous?.name === "" && !config.waitForPeers;
+  const advice = isAdded ? ". If you have added this member again, move its old data away, and start it" : "";
+  throw new BootstrapError(`cannot rejoin as a new member: ${hint}${reasons}${advice}`);
 }
 
 function describeFailure(url: string, error: Error): string {
@@ -109,13 +119,13 @@ function describeFailure(url: string, error: Error): string {
 /**
  * Retries `change` while the cluster reports that it is unhealthy, as it does for a while after a member has exited.
  */
-async function retryWhileUnhealthy<T>(change: () => Promise<T>): Promise<T> {
-  const untilMs = performance.now() + unhealthyMsMax;
+async function retryWhileUnhealthy<T>({ nowMs, sleep }: JoinPorts, change: () => Promise<T>): Promise<T> {
+  const untilMs = nowMs() + unhealthyMsMax;
   for (;;) {
     try {
       return await change();
     } catch (error) {
-      if (!(error instanceof ErrUnhealthy) || performance.now() > untilMs) throw error;
+      if (!(error instanceof ErrUnhealthy) || nowMs() > untilMs) throw error;
       await sleep(retryMs);
     }
   }
@@ -125,14 +135,8 @@ async function retryWhileUnhealthy<T>(change: () => Promise<T>): Promise<T> {
  * Requests the replacement over the peer protocol and returns the new member ID. Returns null if `peer` runs etcd,
  * which accepts membership changes only from clients.
  */
-async function replaceAsMember(
-  network: Pick<PeerNetwork, "sendRequest">,
-  peer: Member,
-  { peerURLs }: Member,
-): Promise<bigint | null> {
-  const response = await new Promise<PeerRpcResponse<"replaceMember">>((resolve) =>
-    network.sendRequest(peer, { topic: "replaceMember", peerURLs }, resolve),
-  );
+async function replaceAsMember(network: PeerNetwork, peer: Member, { peerURLs }: Member): Promise<bigint | null> {
+  const response = await requestFromPeer(network, peer, { topic: "replaceMember", peerURLs });
   if (response === null) return null;
   if ("error" in response) throw response.error;
   return response.value;
@@ -142,7 +146,7 @@ async function replaceAsMember(
  * Replaces the member through the client API and returns the new ID. With authentication enabled, this is rejected
  * unless the client certificate names an administrator.
  */
-async function replaceAsClient(client: GrpcClient, self: Member, config: Config, removal: Removal): Promise<bigint> {
+async function replaceAsClient(client: ApiClient, self: Member, config: Config, removal: Removal): Promise<bigint> {
   // The peer that first listed the members may have been out of date.
   const { members } = await client.invoke(clusterRpc.MemberList, { linearizable: true });
   const previous = members.find((each) => urlsOf(each) === urlsOf(self));

@@ -15,6 +15,7 @@ import { fileOf } from "../../storage/bolt/bolt-harness.test-support.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { encodeClaim, type Claim } from "../divergence/claim.js";
 import { reconcileWal, restoreFromPeer } from "./repair.js";
+import { FileDownloads } from "./system-ports.js";
 
 /** Returns a WAL with a snapshot mark at 10, entries 11 to 20 of term 3, and a vote in term 4. */
 function log(): ReplayedLog {
@@ -113,7 +114,10 @@ async function repair(
     history: checksHistory ? { identity: ["x"], segments: [] } : undefined,
   };
   writeFileSync(join(snapDir, "mending.snap.db.tmp-4711"), "left by an interrupted attempt");
-  const outcome = await restoreFromPeer(options, log()).then(() => "repaired", String);
+  const outcome = await restoreFromPeer({ ...options, downloads: new FileDownloads(options) }, log()).then(
+    () => "repaired",
+    String,
+  );
   return { outcome, fetchedFrom, files: readdirSync(snapDir) };
 }
 

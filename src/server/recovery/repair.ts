@@ -5,47 +5,28 @@
  * Order on disk: the peer's snapshot is flushed and verified, then the WAL records its snapshot mark, then the corrupt
  * database is removed. The next startup resumes an interrupted repair. Thread: main, at startup.
  */
-import { existsSync } from "node:fs";
-import { readdir, rename, rm } from "node:fs/promises";
-import { join } from "node:path";
-import { syncDirectory, type Logger } from "../../platform/base/index.js";
-import { copyDatabase, GrpcClient } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
-import type { JobPool } from "../../jobs/index.js";
-import { memberIdText, parseConfState, type Member } from "../../state/membership/index.js";
-import type { PeerNetwork } from "../../peer/index.js";
+import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { HardState, SnapshotMark } from "../../proto/index.js";
-import { readSnapshotPosition, snapshotPath } from "../../storage/snap/index.js";
-import { memberClientOptions } from "../../platform/tls/index.js";
-import { makeSnapDir, writeFlushed } from "../cluster/snapshot-files.js";
+import type { Wal } from "../../storage/wal/index.js";
 import { BootstrapError, initialMembers, type MemberIdentity, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { requestFromPeer, fetchClusterMembers } from "../bootstrap/peer-requests.js";
 import { decodeClaim } from "../divergence/claim.js";
 import { compareHistories, identitiesDiffer, type History } from "../divergence/history.js";
+import type { JoinPorts, SnapshotDownloads } from "./ports.js";
 
-/** Idle timeout while downloading a snapshot from a member that runs etcd. */
-const idleTimeoutMs = 30_000;
-/**
- * File name prefix of a download in progress. It matches that of incomplete snapshots, so any later startup removes the
- * file.
- */
-const downloadPrefix = "mending.snap.db.tmp-";
 const unconfirmedHistory =
   "the peer cannot confirm that it has this member's history, see docs/disk.md#automatic-repair";
 
-interface RepairOptions {
-  readonly config: Config;
-  readonly network: PeerNetwork;
-  readonly jobs: Pick<JobPool, "checkSnapshot">;
-  readonly logger: Logger;
+interface RepairOptions extends Pick<JoinPorts, "config" | "logger" | "network"> {
   readonly identity: MemberIdentity;
-  readonly snapDir: string;
+  readonly downloads: SnapshotDownloads;
   /** This member's history. If omitted, that of the peers is not checked. */
   readonly history?: History | undefined;
 }
 
 /** What to record in the WAL for a snapshot fetched from a peer. */
-export interface RestoredState {
+interface RestoredState {
   readonly mark: SnapshotMark;
   /**
    * Null if the WAL contains the snapshot's last entry and can be kept. Otherwise the HardState to reset the WAL to.
@@ -65,12 +46,12 @@ export function configuredPeers(config: Config): readonly Member[] {
 }
 
 /**
- * Downloads a peer's snapshot into `snapDir` and updates `log` to continue after it. Returns null if the snapshot for
+ * Downloads a peer's snapshot and updates `log` to continue after it. Returns null if the snapshot for
  * the WAL's current mark is already there. Throws BootstrapError if no peer provides a usable snapshot.
  */
 export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog): Promise<RestoredState | null> {
-  const { identity, logger, snapDir } = options;
-  if (existsSync(snapshotPath(snapDir, log.mark.index))) return null;
+  const { identity, logger, downloads } = options;
+  if (downloads.has(log.mark.index)) return null;
   const failures: string[] = [];
   for (const member of await snapshotSources(options)) {
     for (const url of member.clientURLs) {
@@ -79,7 +60,7 @@ export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog):
       const problem = await problemWithSource(options, member);
       try {
         if (problem !== null) throw new Error(problem);
-        const mark = await fetchSnapshot(options, { member, url }, log);
+        const mark = await downloads.fetch({ member, url }, (found) => checkSnapshotFits(log, found));
         logger.info("fetched a snapshot from a peer", { ...fields, "snapshot-index": mark.index });
         return reconcileWal(log, mark);
       } catch (error) {
@@ -130,40 +111,6 @@ async function problemWithSource({ network, history }: RepairOptions, member: Me
   return relation === "same" && !identitiesDiffer(history, claim) ? null : unconfirmedHistory;
 }
 
-/** Removes downloads left by interrupted attempts. Each can be as large as the store. */
-async function removeDownloads(snapDir: string): Promise<void> {
-  for (const name of await readdir(snapDir)) if (name.startsWith(downloadPrefix)) await rm(join(snapDir, name));
-}
-
-/**
- * Downloads and verifies a snapshot. Uses the peer port, where members trust each other. A member that runs etcd serves
- * snapshots only to clients, so it is contacted at the client `url`.
- */
-async function fetchSnapshot(
-  { config, identity, jobs, network, snapDir }: RepairOptions,
-  { member, url }: { readonly member: Member; readonly url: string },
-  log: ReplayedLog,
-): Promise<SnapshotMark> {
-  await makeSnapDir(snapDir);
-  await removeDownloads(snapDir);
-  const temporary = join(snapDir, `${downloadPrefix}0`);
-  const client = new GrpcClient(url, idleTimeoutMs, memberClientOptions(config));
-  try {
-    const store = await network.fetchStore(member, identity.memberId);
-    if (store === null) await copyDatabase(client, temporary);
-    else await writeFlushed(temporary, store);
-    const { index, term, confState } = readSnapshotPosition(temporary);
-    checkSnapshotFits(log, { index, term });
-    await jobs.checkSnapshot(temporary, { index, term });
-    await rename(temporary, snapshotPath(snapDir, index));
-    await syncDirectory(snapDir);
-    return { index, term, confState: parseConfState(confState) };
-  } finally {
-    client.close();
-    await rm(temporary, { force: true });
-  }
-}
-
 /** Throws unless a snapshot at this position can belong to the Raft log whose committed entries are in the WAL. */
 function checkSnapshotFits(log: ReplayedLog, { index, term }: Pick<SnapshotMark, "index" | "term">): void {
   if (index < log.mark.index)
@@ -197,4 +144,10 @@ export function reconcileWal(log: ReplayedLog, mark: SnapshotMark): RestoredStat
   log.snapshotMark(mark);
   log.hardStateRecord(state);
   return { mark, resetTo: hasMarkEntry ? null : state };
+}
+
+/** Appends the result of `restoreFromPeer` to the WAL. It must be durable before the corrupt database is removed. */
+export function recordPeerSnapshot(wal: Wal, { mark, resetTo }: RestoredState): void {
+  if (resetTo === null) wal.appendSnapshotMark(mark, 0);
+  else wal.appendInstall(mark, resetTo, 0);
 }

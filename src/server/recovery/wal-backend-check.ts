@@ -9,7 +9,7 @@ import type { HeldDataDir } from "../disk/data-dir.js";
  * term.
  */
 export function verifyWalMatchesBackend(
-  { paths }: HeldDataDir,
+  { paths }: Pick<HeldDataDir, "paths">,
   log: ReplayedLog,
   ready: { readonly consistentIndex: number; readonly term: number },
 ): void {

@@ -14,7 +14,7 @@ import {
   GrpcCode,
 } from "../../proto/errors/index.js";
 import { clusterRpc, encodeMemberAddResponse, replacementRpc } from "../../proto/index.js";
-import type { Member, MemberAddResponse, MemberListResponse } from "../../proto/index.js";
+import type { Member, MemberAddResponse, MemberListResponse, ReplaceRequest } from "../../proto/index.js";
 import { CommandError, ExitCode, printError } from "../cli/index.js";
 import { formatted, type Formatted } from "./display.js";
 import { orFail, type Session } from "./session.js";
@@ -36,39 +36,57 @@ const isTransient = (error: unknown): boolean =>
     error.code === GrpcCode.DeadlineExceeded ||
     [ErrNotSupportedForLearner, ErrProposalDropped].some(({ message }) => message === error.message));
 
+/** What a command needs from its process. The simulation supplies its own. */
+export interface JoinHost {
+  readonly session: Pick<Session, "endpoints" | "deadline" | "isTimeoutGiven">;
+  readonly client: Pick<EtcdClient, "endpoints" | "invoke" | "failOver">;
+  readonly nowMs: () => number;
+  readonly delay: (delayMs: number) => Promise<void>;
+  readonly printError: (text: string) => void;
+}
+
 export class Join {
-  readonly #session: Session;
-  readonly #client: EtcdClient;
+  readonly #host: JoinHost;
+  readonly #client: JoinHost["client"];
   readonly #clusterId: bigint;
   /** The members when the command started. */
   readonly members: readonly Member[];
   #reported = "";
 
-  private constructor(session: Session, client: EtcdClient, { header, members }: MemberListResponse) {
+  private constructor(host: JoinHost, { header, members }: MemberListResponse) {
     if (header === undefined) throw failure("the endpoint is a proxy that does not list the cluster's members");
-    this.#session = session;
-    this.#client = client;
+    this.#host = host;
+    this.#client = host.client;
     this.#clusterId = header.clusterId;
     this.members = members;
   }
 
   static async of(session: Session): Promise<Join> {
     const client = await session.connect(session.endpoints, session.security, { onFailure: undefined });
-    const options = { deadline: session.deadline, needsLeader: true };
-    return new Join(session, client, await orFail(client.invoke(clusterRpc.MemberList, {}, options)));
+    return Join.on({ session, client, nowMs: () => performance.now(), delay, printError });
+  }
+
+  static async on(host: JoinHost): Promise<Join> {
+    const options = { deadline: host.session.deadline, needsLeader: true };
+    return new Join(host, await orFail(host.client.invoke(clusterRpc.MemberList, {}, options)));
   }
 
   /** Starts the replacement of member `ID`, or finds the one that an earlier command has started. */
-  startReplacement(ID: bigint, peerURLs: string[]): Promise<Formatted<MemberAddResponse>> {
+  startReplacement(request: ReplaceRequest): Promise<Formatted<MemberAddResponse>> {
+    const { ID, peerURLs } = request;
     // The old member cannot report the end of its own replacement, and may be the only endpoint.
     const others = this.members.flatMap((member) => (member.ID === ID ? [] : member.clientURLs));
-    this.#client.endpoints = [...this.#session.endpoints, ...others];
+    this.#client.endpoints = [...this.#host.session.endpoints, ...others];
     const inPlace = this.#isInPlace(ID, peerURLs);
     if (this.#client.endpoints.length === 1 && !inPlace)
       throw failure("the only endpoint is the member to replace: add the new member's client URL to --endpoints");
     return this.#repeat(async (deadline) => {
       try {
-        return await this.#client.invoke(formatted(replacementRpc.Replace), { ID, peerURLs, inPlace }, { deadline });
+        return await this.#client.invoke(
+          formatted(replacementRpc.Replace),
+          { ID, peerURLs, inPlace: inPlace || request.inPlace },
+          { deadline },
+        );
       } catch (error) {
         if (error instanceof EtcdError && error.code === GrpcCode.Unimplemented)
           throw failure(`cannot replace the member in one step: ${clientText(error)}. ${manualProcedure}`);
@@ -76,7 +94,8 @@ export class Join {
       }
       if (!inPlace)
         throw failure(
-          `member ${ID.toString(16)} not found. If it has been removed, run \`member add --learner --promote\``,
+          `member ${ID.toString(16)} not found. If an interrupted replacement at the same URL has removed it, add --resume. ` +
+            "To add a member, run `member add --learner --promote`",
         );
       // An earlier attempt has removed the old member, and the endpoint's release does not know `inPlace`.
       await this.#currentMembers(deadline);
@@ -89,9 +108,17 @@ export class Join {
     return this.members.some(({ ID, peerURLs }) => ID === id && peerURLs.some((url) => urls.includes(url)));
   }
 
-  /** Returns the member that an interrupted `member add --promote` with these arguments has added, or null. */
-  async findAdded(name: string, peerURLs: readonly string[]): Promise<Formatted<MemberAddResponse> | null> {
-    const { deadline } = this.#session;
+  /** Adds a learner, or returns the member that an interrupted `member add --promote` with these arguments has added. */
+  async addLearner(name: string, peerURLs: readonly string[]): Promise<Formatted<MemberAddResponse>> {
+    const { deadline } = this.#host.session;
+    const added = await this.#findAdded(name, peerURLs);
+    return (
+      added ?? orFail(this.#client.invoke(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: true }, { deadline }))
+    );
+  }
+
+  async #findAdded(name: string, peerURLs: readonly string[]): Promise<Formatted<MemberAddResponse> | null> {
+    const { deadline } = this.#host.session;
     const { header, members } = await orFail(
       this.#client.invoke(clusterRpc.MemberList, { linearizable: true }, { deadline }),
     );
@@ -119,8 +146,14 @@ export class Join {
     });
   }
 
+  /** Follows a replacement to its end, given the response of `startReplacement`. */
+  finishReplacement(oldId: bigint, { member, members }: MemberAddResponse): Promise<void> {
+    const newId = member!.ID;
+    return members.some(({ ID }) => ID === oldId) ? this.#awaitSwap({ oldId, newId }) : this.promote(newId);
+  }
+
   /** Waits until the cluster has made `newId` a voter, and has removed `oldId`. */
-  async awaitSwap({ oldId, newId }: { readonly oldId: bigint; readonly newId: bigint }): Promise<void> {
+  async #awaitSwap({ oldId, newId }: { readonly oldId: bigint; readonly newId: bigint }): Promise<void> {
     await this.#repeat(async (deadline) => {
       const { added, members } = await this.#list(newId, deadline);
       const old = members.find(({ ID }) => ID === oldId);
@@ -156,7 +189,7 @@ export class Join {
   /** Returns "" if the member is ready, and null if the endpoint runs etcd or an earlier release, and cannot tell. */
   async #missingStep({ ID, name }: Member): Promise<string | null> {
     if (name === "") return "start";
-    const deadline = Math.min(this.#endMs, performance.now() + readinessMs);
+    const deadline = Math.min(this.#endMs, this.#host.nowMs() + readinessMs);
     try {
       return (await this.#client.invoke(replacementRpc.Readiness, { ID }, { deadline })).missingStep;
     } catch (error) {
@@ -166,27 +199,27 @@ export class Join {
   }
 
   #report(text: string): void {
-    if (text !== this.#reported) printError(`${text}\n`);
+    if (text !== this.#reported) this.#host.printError(`${text}\n`);
     this.#reported = text;
   }
 
   get #endMs(): number {
-    return this.#session.isTimeoutGiven ? this.#session.deadline : Infinity;
+    return this.#host.session.isTimeoutGiven ? this.#host.session.deadline : Infinity;
   }
 
   /** Repeats `attempt` while it returns null, or fails for a reason that can pass. */
   async #repeat<T>(attempt: (deadline: number) => Promise<T | null>): Promise<T> {
     const endMs = this.#endMs;
-    while (performance.now() < endMs) {
+    while (this.#host.nowMs() < endMs) {
       try {
-        const result = await attempt(Math.min(endMs, performance.now() + attemptMs));
+        const result = await attempt(Math.min(endMs, this.#host.nowMs() + attemptMs));
         if (result !== null) return result;
       } catch (error) {
         if (!isTransient(error)) throw error instanceof EtcdError ? failure(clientText(error)) : error;
         this.#report(`Retrying: ${clientText(error)}`);
         this.#client.failOver();
       }
-      await delay(pollMs);
+      await this.#host.delay(pollMs);
     }
     throw failure("timed out before the change was complete; check `member list`");
   }

@@ -114,7 +114,7 @@ A voting member counts toward the quorum at once, even before it runs. It is saf
     const session = await Session.of(invocation);
     const join = promote ? await Join.of(session) : null;
     const result =
-      (await join?.findAdded(name, peerURLs)) ??
+      (await join?.addLearner(name, peerURLs)) ??
       (await orFail(session.callOnce(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: learner })));
     showAdded(session.display, result, name, invocation.flags["peer-urls"]);
     if (join === null) return;
@@ -140,6 +140,7 @@ command is interrupted, repeat it.`,
   flags: {
     "peer-urls": peerUrlsFlag,
     name: stringFlag("Name of the new member in the printed variables. Default: the name of the old member"),
+    resume: boolFlag("Add the new member although an interrupted attempt has already removed the old one"),
     abandon: boolFlag("Keep the old member and remove the new one, unless that already votes. Needs no other flag"),
   },
   run: async (invocation) => {
@@ -149,14 +150,13 @@ command is interrupted, repeat it.`,
     const peerURLs = peerUrlsOf(flags["peer-urls"]);
     const session = await Session.of(invocation);
     const join = await Join.of(session);
-    const result = await join.startReplacement(oldId, peerURLs);
-    const { header, member, members } = result.response;
+    const result = await join.startReplacement({ ID: oldId, peerURLs, inPlace: flags.resume });
+    const { header, member } = result.response;
     const newId = member!.ID;
     const name = member!.name || flags.name || join.members.find(({ ID }) => ID === oldId)?.name || newId.toString(16);
     const isSimple = session.display.format === "simple";
     if (member!.isLearner || !isSimple) showAdded(session.display, result, name, flags["peer-urls"]);
-    if (members.some(({ ID }) => ID === oldId)) await join.awaitSwap({ oldId, newId });
-    else await join.promote(newId);
+    await join.finishReplacement(oldId, result.response);
     if (isSimple)
       print(`\nMember ${padded(oldId)} replaced by ${padded(newId)} in cluster ${padded(header!.clusterId)}\n`);
   },
