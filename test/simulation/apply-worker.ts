@@ -4,7 +4,7 @@ import { silentLogger } from "../../src/platform/base/index.js";
 import { Registry } from "../../src/platform/metrics/index.js";
 import { crc32c } from "../../src/platform/native/index.js";
 import type { ApplyWorker, ApplyWorkerListener } from "../../src/server/index.js";
-import type { Backend } from "../../src/storage/backend/index.js";
+import { StoreCorruptError, type Backend } from "../../src/storage/backend/index.js";
 import { BackendCommitter } from "./backend-committer.js";
 import { observeInstall } from "./install-steps.js";
 import { LeaseEventOrder } from "./lease-event-order.js";
@@ -126,7 +126,7 @@ export class SimulatedApplyWorker implements ApplyWorker {
   #failed({ message, stack }: Extract<FromApply, { type: "fatal" }>): void {
     const { member } = this.#process;
     if (member.storeCorruption !== null && message.includes("fails its checksum"))
-      member.stopOnCorruption(this.#process);
+      member.processFailed(this.#process, new StoreCorruptError(message));
     else throw new Error(`apply failed: ${stack}`);
   }
 }

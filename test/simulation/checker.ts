@@ -91,6 +91,8 @@ export class Checker {
   membership: readonly Member[] = [];
   /** Called when a ConfChangeV2 is first written to any member's log. */
   jointChangeProposed: (member: CheckedMember) => void = () => {};
+  /** Called when a removal of a voter is first applied. */
+  voterRemoved: (id: bigint) => void = () => {};
   /** Entries up to this index are bootstrap entries, which count as committed without a quorum. */
   bootstrapIndex = 0;
   /** Called for each non-empty normal entry when it is first written to any member's log. */
@@ -258,6 +260,8 @@ export class Checker {
     if (known === undefined) {
       this.#confStates[index] = text;
       this.#configurations.push({ index, confState });
+      for (const { id, isLearner } of this.membership)
+        if (!isLearner && !members.some((each) => each.id === id)) this.voterRemoved(id);
       this.membership = members;
     } else if (known !== text) {
       this.#fail("equal configurations", `${member.name} has a different configuration at entry ${index}`);

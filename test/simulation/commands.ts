@@ -14,11 +14,11 @@ import type { SimulatedMember } from "./member.js";
 export interface CommandRequest {
   readonly ID: bigint;
   readonly targetID: bigint;
-  readonly peerURLs: readonly string[];
+  readonly peerURLs: string[];
   readonly isLearner: boolean;
   readonly inPlace: boolean;
 }
-export type CommandResponse = Partial<MemberAddResponse & ReadinessResponse>;
+type CommandResponse = Partial<MemberAddResponse & ReadinessResponse>;
 
 export interface CommandRpc {
   readonly path: string;
@@ -40,6 +40,9 @@ export const commandRpcs = {
   defragment: { ...maintenanceRpc.Defragment, encode: () => new Uint8Array(0) },
 } as const;
 export type Command = keyof typeof commandRpcs;
+
+export const commandOf = ({ path }: Pick<CommandRpc, "path">): Command | undefined =>
+  (Object.keys(commandRpcs) as Command[]).find((command) => commandRpcs[command].path === path);
 
 const expectedErrors = [
   errors.ErrBadLeaderTransferee,

@@ -1,6 +1,6 @@
 /** Injects a scenario's faults at their scheduled times. */
 import { ampleBytes, healthyDisk, healthyTurnMs, type SimulatedMember } from "./member.js";
-import { leader, newest, type Fault } from "./scenario.js";
+import { follower, newest, type Fault, type FaultTrigger } from "./scenario.js";
 import type { World } from "./world.js";
 
 export class FaultInjector {
@@ -8,6 +8,7 @@ export class FaultInjector {
   #ended = false;
   /** Faults that wait for members to apply `count` more ConfChangeV2 entries. */
   readonly #waiting: { count: number; readonly faults: readonly Fault[] }[] = [];
+  readonly #armed = new Set<Extract<Fault, { kind: "after" }>>();
 
   constructor(world: World) {
     this.#world = world;
@@ -33,6 +34,11 @@ export class FaultInjector {
     }
   }
 
+  occurred(trigger: FaultTrigger): void {
+    for (const fault of this.#armed)
+      if (fault.trigger === trigger && this.#armed.delete(fault)) this.trigger(fault.faults);
+  }
+
   /** Injects faults whose times count from now. */
   trigger(faults: readonly Fault[]): void {
     for (const fault of faults) this.after(fault.atMs, () => this.#inject(fault));
@@ -41,7 +47,10 @@ export class FaultInjector {
   #member(i: number): SimulatedMember {
     const { members } = this.#world;
     if (i === newest) return members.at(-1)!;
-    return i === leader ? this.#world.leader : members[i % members.length]!;
+    if (i >= 0) return members[i % members.length]!.current;
+    const leading = this.#world.leader;
+    const { voters } = this.#world.checker.confStateAt(Infinity);
+    return (i === follower && members.find((each) => each !== leading && voters.includes(each.id))) || leading;
   }
 
   /** Runs a later step of a fault after `forMs`, unless the faults have ended by then. */
@@ -91,6 +100,15 @@ export class FaultInjector {
         break;
       case "diverge":
         this.#member(fault.member).hasDiverged = true;
+        break;
+      case "emptyVolume":
+        this.#member(fault.member).emptyVolume(fault.downMs);
+        break;
+      case "lateChanges":
+        this.#world.network.changesHeldUntilMs = this.#world.timeline.now + fault.forMs;
+        break;
+      case "after":
+        this.#armed.add(fault);
         break;
       case "abandon":
       case "drain":

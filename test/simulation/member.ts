@@ -1,7 +1,7 @@
 /** The state of a simulated member that outlives its processes: its disk, its clock and its lifecycle. */
 import type { Config } from "../../src/platform/config/index.js";
 import type { ConfState } from "../../src/proto/index.js";
-import type { ReplayedLog, MemberIdentity, MemberStorage } from "../../src/server/index.js";
+import { BootstrapError, recoveryFrom, type MemberIdentity, type MemberStorage } from "../../src/server/index.js";
 import type { Member } from "../../src/state/membership/index.js";
 import { MemoryBackend, StoreCorruptError } from "../../src/storage/backend/index.js";
 import { snapshotIndexOf } from "../../src/storage/snap/index.js";
@@ -94,8 +94,13 @@ export class SimulatedMember implements CheckedMember {
   bootstrapped = false;
   process: MemberProcess | null = null;
   starts = 0;
-  /** Whether the member has stopped permanently because it detected corruption. */
-  stoppedOnCorruption = false;
+  exitReason = "";
+  /** Why the member cannot start from its data: the corruption that it has detected, or an empty volume. */
+  loss: Error | "volume" | null = null;
+  /** An index at which the cluster lists the member as started. */
+  publishedIndex: number | null = null;
+  /** The member that this one has become by rejoining. */
+  #successor: SimulatedMember | null = null;
   /** Describes the corruption injected into the backend, or null if there is none. */
   storeCorruption: string | null = null;
   /** Whether the member has been removed from the cluster and has stopped. */
@@ -108,20 +113,39 @@ export class SimulatedMember implements CheckedMember {
   pendingCrash: { readonly point: FaultPoint; count: number; readonly downMs: number } | null = null;
   #stopping = false;
 
-  /** `number` is the member's position in `World.members`. */
-  constructor(world: World, number: number, { id, peerURLs }: Pick<Member, "id" | "peerURLs">) {
-    const { members, flags } = world.scenario;
+  /** `number` is the member's position in `World.members`. A member that has rejoined keeps its `formerConfig`. */
+  constructor(world: World, number: number, { id, peerURLs }: Pick<Member, "id" | "peerURLs">, formerConfig?: Config) {
+    const { members, flags, recovers = false } = world.scenario;
     this.world = world;
     this.name = `m${number}`;
     this.firstUrl = peerURLs[0]!;
     this.joins = number >= members;
-    this.config = { ...world.config, name: this.name, ...(!world.healed && flags?.[number]) };
+    const initialCluster = world.founders.map((each) => `${each.name}=${each.peerURLs.join()}`).join();
+    const recovery = recovers && !this.joins && { initialCluster, rejoinAfterLoss: true };
+    this.config = formerConfig ?? {
+      ...world.config,
+      name: this.name,
+      ...recovery,
+      ...(!world.healed && flags?.[number]),
+    };
     this.hadQuota = this.config.quotaBackendBytes > 0;
     this.identity = { memberId: id, clusterId: world.clusterId };
   }
 
   get id(): bigint {
     return this.identity.memberId;
+  }
+  /** The member that now runs on this one's host. */
+  get current(): SimulatedMember {
+    return this.#successor?.current ?? this;
+  }
+  /** What the next start does about `loss`. */
+  get recovery(): ReturnType<typeof recoveryFrom> | null {
+    if (this.loss === null) return null;
+    return this.loss === "volume" ? "rejoin" : recoveryFrom(this.loss, this.config, () => this.isQuarantined);
+  }
+  get isQuarantined(): boolean {
+    return this.#quarantineReason !== null;
   }
   get appliedIndex(): number {
     return this.process?.knownAppliedIndex ?? 0;
@@ -182,7 +206,10 @@ export class SimulatedMember implements CheckedMember {
   }
 
   start(): void {
-    if (this.process !== null || this.stoppedOnCorruption || this.removed || this.isFrozen) return;
+    if (this.process !== null || this.recovery === "exit" || this.removed || this.isFrozen || this.#successor !== null)
+      return;
+    if (this.loss instanceof Error && this.isQuarantined)
+      this.world.fail("a quarantined member keeps its data", this.name);
     this.starts++;
     this.process = new MemberProcess(this);
   }
@@ -221,6 +248,39 @@ export class SimulatedMember implements CheckedMember {
     this.disk = new LogDisk();
     this.backend = this.#newBackend();
     this.storeCorruption = null;
+  }
+
+  /**
+   * Restarts the member on an empty volume. Without --wait-for-peers, it relies on its peers to know that it has run
+   * before, as etcd does. It therefore keeps its data until they do.
+   */
+  emptyVolume(downMs: number): void {
+    const { members, faultCounts } = this.world;
+    const knows = (peer: SimulatedMember): boolean => peer.backend.flushedIndex >= (this.publishedIndex ?? Infinity);
+    this.restartAfter(downMs);
+    if (!this.config.waitForPeers && !members.every((peer) => peer.current === this || knows(peer))) return;
+    faultCounts.note("volume emptied");
+    this.loss = "volume";
+  }
+
+  /** Called when the member has an ID with which to start afresh. The old disk stays, for the checks of past quorums. */
+  rejoinedAs(id: bigint): void {
+    const { world } = this;
+    if (world.memberOf(id) !== undefined) world.fail("a member without its WAL gets a new ID", this.name);
+    this.process!.kill();
+    this.process = null;
+    this.#successor = new SimulatedMember(world, world.members.length, { id, peerURLs: [this.firstUrl] }, this.config);
+    world.join(this.#successor);
+    world.faultCounts.note("member rejoined");
+    world.faults.occurred("member rejoined");
+  }
+
+  /** Replaces the corrupt database with an empty one. */
+  beginRepair(): void {
+    this.backend = this.#newBackend();
+    this.checkpointFile.remove();
+    [this.storeCorruption, this.loss] = [null, null];
+    this.world.faultCounts.note("database repaired");
   }
 
   /** Flips a bit in the member's database while the member is down. */
@@ -270,7 +330,7 @@ export class SimulatedMember implements CheckedMember {
       this.backend = this.backend.crashed();
     } catch (error) {
       if (!(error instanceof StoreCorruptError) || this.storeCorruption === null) throw error;
-      this.#noteCorruptionDetected("database");
+      if (this.loss === null) this.#noteCorruptionDetected(error);
     }
   }
 
@@ -282,6 +342,7 @@ export class SimulatedMember implements CheckedMember {
 
   /** Called when the process exits on a fatal error. It is restarted, as a supervisor would do. */
   exit(reason: string): void {
+    this.exitReason = reason;
     this.world.trace?.note(this, "exit", reason);
     this.restartAfter(restartMs);
   }
@@ -329,17 +390,6 @@ export class SimulatedMember implements CheckedMember {
       this.world.fail("corruption is detected", `${this.name} starts from a corrupt database: ${this.storeCorruption}`);
   }
 
-  /**
-   * Checks, as the server does at startup, that the backend covers everything the WAL has released and is not ahead of
-   * the WAL.
-   */
-  verifyWalMatchesBackend(log: ReplayedLog, consistentIndex: number): void {
-    if (consistentIndex > log.lastIndex || consistentIndex < log.mark.index) {
-      const detail = `WAL from ${log.mark.index} to ${log.lastIndex}, backend at ${consistentIndex}`;
-      this.world.fail("WAL matches backend", `${this.name}: ${detail}`);
-    }
-  }
-
   /** Called when code running in `process` throws. */
   processFailed(process: MemberProcess, error: unknown): void {
     // The process has already been killed.
@@ -347,20 +397,14 @@ export class SimulatedMember implements CheckedMember {
     const isInjectedCorruption =
       (error instanceof WalCorruptError && this.disk.isCorrupt) ||
       (error instanceof StoreCorruptError && this.storeCorruption !== null);
-    if (isInjectedCorruption) this.stopOnCorruption(process, error instanceof WalCorruptError ? "log" : "database");
+    if (isInjectedCorruption) this.#noteCorruptionDetected(error);
+    if (isInjectedCorruption || (error instanceof BootstrapError && this.loss !== null)) this.exit(error.message);
     else this.world.failed(error, this.name);
   }
 
-  /** Stops the member permanently because it has detected corruption. */
-  stopOnCorruption(process: MemberProcess, component: "log" | "database" = "database"): void {
-    process.kill();
-    this.process = null;
-    this.#noteCorruptionDetected(component);
-  }
-
-  #noteCorruptionDetected(component: "log" | "database"): void {
-    this.stoppedOnCorruption = true;
-    this.world.faultCounts.note(`corrupt ${component} rejected`);
+  #noteCorruptionDetected(error: WalCorruptError | StoreCorruptError): void {
+    this.loss = error;
+    this.world.faultCounts.note(`corrupt ${error instanceof WalCorruptError ? "log" : "database"} rejected`);
     this.world.trace?.note(this, "refuse");
     this.world.refusals++;
   }

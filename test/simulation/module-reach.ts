@@ -1,6 +1,7 @@
 /**
  * Finds the server's modules that the simulation does not run. Every module in `directories` is taken to make decisions,
- * unless `exceptions` says why it is left out. A new feature therefore fails a long run until the seeds enable it.
+ * unless it works on real files, or `exceptions` says why it is left out. A new feature therefore
+ * fails a long run until the seeds enable it.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { compiledUrl } from "./mutation.js";
@@ -10,37 +11,23 @@ const directories = ["api/grpc", "raft", "server"];
 /** The modules and directories that need not be reached, by reason. */
 export const exceptions: Readonly<Record<string, readonly string[]>> = {
   "implements a port with the operating system": [
-    "server/cluster/snapshot-files",
-    "server/disk/data-volumes",
     "server/disk/database-lock",
-    "server/disk/directories",
-    "server/disk/low-disk-mark",
     "server/disk/quota-note",
-    "server/disk/state-files",
-    "server/divergence/quarantine-mark",
     "server/member/clock",
     "server/member/start-server",
     "server/requests/apply-worker",
   ],
-  "works on real files before the member is assembled, as repair and rejoining do": [
+  "creates or converts a data directory, at a first start or at an operator's request": [
     "server/bootstrap/",
     "server/offline/",
-    "server/recovery/",
-    "server/disk/data-access",
-    "server/disk/data-dir",
-    "server/disk/directory-checks",
-    "server/disk/file-switch",
-    "server/disk/legacy-layout",
-    "server/disk/member-paths",
-    "server/disk/new-data-dir",
-    "server/disk/staging-space",
-    "server/disk/sync-inherited",
+    "server/recovery/force-new-cluster",
+    "server/recovery/intact-copy",
+    "server/recovery/restore",
   ],
-  "has its own seeded model": ["server/backup/"],
+  "has its own randomized test": ["api/grpc/txn-conflicts", "server/backup/"],
   "only reports, or manages the process's memory": [
     "api/grpc/health",
     "api/grpc/metrics",
-    "server/member/growth-collector",
     "server/member/idle-memory",
     "server/member/metrics",
     "server/raft/raft-status",
@@ -51,11 +38,10 @@ export const exceptions: Readonly<Record<string, readonly string[]>> = {
     "server/cluster/downgrades",
     "server/disk/kubernetes-deletion",
     "server/maintenance/maintenance-policy",
-    "server/maintenance/scraped-size",
   ],
 };
 
-/** Returns the modules that contain code, as paths relative to src/ without an extension. */
+/** Returns the modules that contain code and do not import node:fs, as paths relative to src/ without an extension. */
 export function serverModules(): string[] {
   return directories
     .flatMap((directory) =>
@@ -63,7 +49,10 @@ export function serverModules(): string[] {
         .filter((name) => /^[^.]*\.js$/.test(name))
         .map((name) => `${directory}/${name.slice(0, -".js".length)}`),
     )
-    .filter((file) => /\bclass\b|\bfunction\b|=>/.test(readFileSync(compiledUrl({ file }), "utf8")));
+    .filter((file) => {
+      const text = readFileSync(compiledUrl({ file }), "utf8");
+      return /\bclass\b|\bfunction\b|=>/.test(text) && !text.includes('from "node:fs');
+    });
 }
 
 export const isCoveredBy = (module: string, exception: string): boolean =>

@@ -54,12 +54,10 @@ export const featureMutations: readonly Mutation[] = [
     name: "abandoning removes a successor that has become a voter",
     rule: "abandoning a replacement never removes both members",
     edits: [edit("state/membership/membership-store", "context?.onlyIfLearner &&", "false &&")],
-    test: { file: "src/state/membership/membership-store", name: "a conditional removal" },
   },
   {
     name: "only a joint configuration sends the commit hint",
     rule: "a quorum of the new voters can elect a leader after a promotion",
-    test: { file: "test/scenario/configurations", name: "promotion is committed" },
     edits: [
       edit(
         "raft/candidate",
@@ -67,6 +65,64 @@ export const featureMutations: readonly Mutation[] = [
         "...(configuration.isJoint && { committed: member.log.committed })",
       ),
     ],
+  },
+  {
+    name: "a repeated replacement promotes a read replica",
+    rule: "a replacement reports only its own new member",
+    edits: [
+      edit(
+        "server/cluster/replacements",
+        "found?.id === id ?",
+        "(removed.has(oldId) && found?.isLearner) || found?.id === id ?",
+      ),
+    ],
+  },
+  {
+    name: "a repeated replacement reports a dead successor",
+    rule: "a replacement succeeds only with a member that runs",
+    edits: [edit("server/cluster/replacements", "this.#isRunning(added.id)", "true")],
+  },
+  {
+    name: "a replacement in place cannot continue after the removal",
+    rule: "an interrupted command can be repeated",
+    edits: [edit("tools/etcdctl/member-join", " || request.inPlace", "")],
+  },
+  {
+    name: "a repeated --promote adds its learner again",
+    rule: "an interrupted command can be repeated",
+    edits: [edit("tools/etcdctl/member-join", "await this.#findAdded(name, peerURLs)", "null")],
+  },
+  {
+    name: "--promote accepts a member that has only stored entries",
+    rule: "a new voter has applied the Raft log",
+    edits: [edit("tools/etcdctl/member-join", "if (!(await this.#isReady(added)))", "if (false)")],
+  },
+  {
+    name: "a read replica prevents a rejoin",
+    rule: "a member that rejoins does not count toward --max-learners",
+    edits: [
+      edit(
+        "server/cluster/replacements",
+        "this.#replaceInPlace(previous.id, learner, finish)",
+        "reconfiguration.remove(previous.id, () => reconfiguration.addMember(learner, this.#options.learnersMax, finish))",
+      ),
+    ],
+  },
+  {
+    name: "a transfer waits for a host that was reset",
+    rule: "no wait outlives the peer that it waits for",
+    edits: [edit("peer/transfer-timeouts", "connection.setTimeout(this.#ordinaryMs)", "")],
+  },
+  {
+    name: "a member rejoins under an ID that is listed as unstarted",
+    rule: "a member without its WAL gets a new ID",
+    edits: [edit("server/bootstrap/join", "cluster !== null && isRejoining", "false")],
+    test: { file: "src/server/recovery/rejoin", name: "has had data" },
+  },
+  {
+    name: "a quarantined member gives up its data",
+    rule: "the data of a quarantined member may be the only good copy",
+    edits: [edit("server/recovery/recovery-policy", " || isQuarantined()", "")],
   },
   {
     name: "a resent proposal is accepted twice",

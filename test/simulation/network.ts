@@ -5,6 +5,7 @@
  * Like the real transport, it never duplicates a proposal: TCP delivers each byte at most once, and Raft does not
  * deduplicate proposals.
  */
+import { EntryType } from "../../src/platform/base/index.js";
 import type { Message, SnapshotMessage } from "../../src/raft/index.js";
 import type { SimulatedMember } from "./member.js";
 import type { SimulatedFile } from "./peers.js";
@@ -14,9 +15,8 @@ import type { World } from "./world.js";
 const retryDelayMs = 100;
 const retriesMax = 8;
 
-/** A snapshot transfer takes this many times as long as a message. It times out after `snapshotTimeoutMs`. */
+/** A snapshot transfer takes this many times as long as a message. */
 const snapshotDelayFactor = 20;
-const snapshotTimeoutMs = 10_000;
 
 /** Current network conditions. Scenarios store them in the field `weather`. */
 export interface NetworkConditions {
@@ -59,6 +59,8 @@ export class Network {
   conditions: NetworkConditions = healthyNetwork;
   /** The links by sender and receiver. */
   readonly #links = new Map<SimulatedMember, Map<SimulatedMember, Link>>();
+  /** The time before which no forwarded membership change arrives. */
+  changesHeldUntilMs = 0;
   sent = 0;
   snapshots = 0;
   lost = 0;
@@ -220,8 +222,8 @@ export class Network {
   }
 
   /**
-   * Sends a snapshot message with its file. `ended` is called, possibly more than once, with whether the peer received
-   * both.
+   * Sends a snapshot message with its file. `ended` is called with whether the peer received both, unless the peer exits
+   * before it has stored the file.
    */
   sendSnapshot(
     from: SimulatedMember,
@@ -246,7 +248,6 @@ export class Network {
         timeline.after(netRandom.around(this.conditions.delayMs), () => ended(isStored && !isCut()));
       to.process!.peers.receiveSnapshot(message, file);
     });
-    timeline.after(snapshotTimeoutMs, () => ended(false));
   }
 
   #lose(from: SimulatedMember, to: SimulatedMember, message: Message): void {
@@ -265,6 +266,8 @@ export class Network {
     if (at < link.arrivalMs) faultCounts.note("message overtaken");
     if (at - sentAt > config.heartbeatInterval) faultCounts.note("message late");
     link.arrivalMs = at;
+    if (message.kind === "proposal" && message.entries.some(({ types }) => types.includes(EntryType.ConfChange)))
+      at = Math.max(at, this.changesHeldUntilMs);
     link.hasDelivered = true;
     const arrive = (times: number): void => {
       const { process } = to;

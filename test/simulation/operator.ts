@@ -5,26 +5,29 @@
  */
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
 import { ErrLearnerNotReady, GrpcCode } from "../../src/proto/errors/index.js";
-import { AlarmAction, AlarmType, maintenanceRpc } from "../../src/proto/index.js";
+import { AlarmAction, AlarmType, maintenanceRpc, type Member as ListedMember } from "../../src/proto/index.js";
 import type { Member } from "../../src/state/membership/index.js";
 import {
+  commandOf,
   commandRpcs,
   hadEffect,
   mayFailWith,
   type Command,
   type CommandRequest,
-  type CommandResponse,
   type CommandRpc,
 } from "./commands.js";
+import { JoinCommand } from "./join-command.js";
 import { SimulatedMember } from "./member.js";
-import { leader, type OperatorCommand } from "./scenario.js";
-import { callUnary } from "./streams.js";
+import { leader, newest, type OperatorCommand } from "./scenario.js";
+import { callUnary, type UnaryCall } from "./streams.js";
 import type { World } from "./world.js";
 
 /** Time after which a request without a response is canceled. */
 const requestTimeoutMs = 3000;
 /** Interval at which the operator polls the membership and the alarms once the faults have ended. */
 const pollMs = 100;
+/** Mean number of polls before the operator helps a member that cannot rejoin. */
+const readmitPolls = 20;
 /** Maximum cluster size in the simulation. */
 const membersMax = 7;
 /** A learner that is not ready gets this many chances to be promoted. */
@@ -32,11 +35,11 @@ const triesMax = 6;
 const retryDelayMs = 300;
 
 /** One execution of a command. */
-interface Execution {
+export interface Execution {
   readonly command: OperatorCommand;
   readonly request: CommandRequest;
   readonly at: SimulatedMember;
-  readonly timeoutMs: number;
+  readonly interruptAfterMs?: number | undefined;
 }
 
 export class Operator {
@@ -45,6 +48,10 @@ export class Operator {
   #urlCount = 0;
   /** The members that `addMember` has added. */
   readonly #addedIds = new Set<bigint>();
+  /** The members that a command was to remove or replace. */
+  readonly #dismissedIds = new Set<bigint>();
+  /** The members that `promoteMember` has named. As in etcd, they need only have stored the Raft log. */
+  readonly promotedIds = new Set<bigint>();
   done = 0;
   rejected = 0;
 
@@ -55,15 +62,23 @@ export class Operator {
   /** Sends a scenario's command to the member `at`. A repetition goes to the leader, unless it concerns that member. */
   run(command: OperatorCommand, at: SimulatedMember): void {
     const world = this.#world;
-    const { kind, interruptAfterMs = requestTimeoutMs, repeatAfterMs } = command;
+    const { kind, interruptAfterMs, repeatAfterMs } = command;
     const known = [...(at.process?.core?.cluster.view.members.values() ?? [])];
     if (kind === "addMember" && known.length >= membersMax) return;
     const request = this.#requestOf(command, "target" in command ? this.#targetOf(command, known) : at.id);
-    this.#execute({ command, request, at, timeoutMs: interruptAfterMs });
+    if (kind === "removeMember" || kind === "replaceMember") this.#dismissedIds.add(request.ID);
+    if (kind === "promoteMember") this.promotedIds.add(request.ID);
+    this.#execute({ command, request, at, interruptAfterMs });
     if (repeatAfterMs === undefined) return;
     world.faults.after(repeatAfterMs, () =>
-      this.#execute({ command, request, at: kind === "drain" ? at : world.leader, timeoutMs: requestTimeoutMs }),
+      this.#execute({ command, request, at: kind === "drain" ? at : world.leader }),
     );
+  }
+
+  checkRemoval(voterId: bigint): void {
+    const voter = this.#world.memberOf(voterId);
+    if (voter?.loss === null && !this.#dismissedIds.has(voterId))
+      this.#world.fail("a voter is removed only on request", voter.name);
   }
 
   restartRemovedMember(): void {
@@ -80,6 +95,8 @@ export class Operator {
   startReconciling(): void {
     this.#startMissing();
     this.#disarm();
+    for (const member of this.#world.members)
+      if (member.current === member && member.recovery === "rejoin") this.#readmit(member);
     this.#world.timeline.after(pollMs, () => this.startReconciling());
   }
 
@@ -92,6 +109,21 @@ export class Operator {
     const isRejected = ({ id }: SimulatedMember): boolean =>
       members.some(({ process }) => process?.peers.handler?.isRemoved(id));
     for (const member of members) if (member.up && isRejected(member)) member.onRemoved();
+  }
+
+  /**
+   * Runs `member replace --resume` for a member whose rejoin was interrupted after its removal, in the two cases in which it
+   * cannot add itself.
+   */
+  #readmit({ id: ID, firstUrl, config }: SimulatedMember): void {
+    const world = this.#world;
+    const { membership } = world.checker;
+    if (membership.some(({ peerURLs }) => peerURLs.includes(firstUrl)) || !world.faultRandom.oneIn(readmitPolls))
+      return;
+    if (!config.waitForPeers && !membership.some(({ isLearner }) => isLearner)) return;
+    const rpc = commandRpcs.replaceMember;
+    const message = rpc.encode({ ID, peerURLs: [firstUrl], inPlace: true });
+    callUnary(world, world.leader, { rpc, message, timeoutMs: requestTimeoutMs, cancels: true }, () => {});
   }
 
   /** A member that has disk space again must clear its own alarm. */
@@ -116,7 +148,8 @@ export class Operator {
 
   #requestOf(command: OperatorCommand, ID: bigint): CommandRequest {
     const { members } = this.#world;
-    const owner = "urlOf" in command ? members[command.urlOf % members.length]! : null;
+    const owner =
+      "urlOf" in command ? members.at(command.urlOf === newest ? -1 : command.urlOf % members.length)! : null;
     const peerURLs = [owner?.firstUrl ?? `http://n${this.#urlCount++}:2380`];
     return {
       ID,
@@ -128,16 +161,16 @@ export class Operator {
   }
 
   #execute(execution: Execution): void {
-    const { command, request } = execution;
-    this.#send(command.kind, execution, ({ member }) => {
-      if (member === undefined) return;
-      const { ID } = member;
-      if (command.kind === "replaceMember") this.#checkSuccessor(ID, request);
-      else this.#addedIds.add(ID);
-      if (this.#start({ ...member, id: ID }) && "onJoin" in command) this.#world.faults.trigger(command.onJoin);
-      if ("promotes" in command || request.inPlace)
-        this.#promoteWhenReady({ ...execution, request: { ...request, ID } });
-    });
+    const { command } = execution;
+    if (command.kind !== "replaceMember" && !("promotes" in command)) return this.#send(execution);
+    new JoinCommand(this.#world, execution).run().catch((error: unknown) => this.#world.failed(error, command.kind));
+  }
+
+  /** Called when a command prints the settings of a new member. */
+  added({ command, request }: Execution, { ID: id, peerURLs }: ListedMember): void {
+    if (command.kind === "replaceMember") this.#checkSuccessor(id, request);
+    else this.#addedIds.add(id);
+    if (this.#start({ id, peerURLs }) && "onJoin" in command) this.#world.faults.trigger(command.onJoin);
   }
 
   /** Checks that a replacement does not pass off a founder or a read replica at the same URL as the new member. */
@@ -146,23 +179,22 @@ export class Operator {
       this.#world.fail("a command that reports success has had its effect", `${id} did not replace ${oldId}`);
   }
 
-  /** Takes the steps of `member add --promote`. */
-  #promoteWhenReady(execution: Execution, triesLeft = triesMax): void {
-    this.#send("readiness", execution, ({ missingStep }) => {
-      if (missingStep === "") this.#world.faults.after(0, () => this.#send("promoteMember", execution, () => {}));
-      else if (triesLeft > 1)
-        this.#world.faults.after(retryDelayMs, () => this.#promoteWhenReady(execution, triesLeft - 1));
+  #send(execution: Execution, triesLeft = triesMax): void {
+    const { command, request, at, interruptAfterMs: timeoutMs = requestTimeoutMs } = execution;
+    const rpc: CommandRpc = commandRpcs[command.kind];
+    this.call(at, { rpc, message: rpc.encode(request), timeoutMs }, request, (reply) => {
+      if (reply?.code === GrpcCode.OK && command.kind === "addMember")
+        this.added(execution, rpc.decode(reply.message).member!);
+      if (reply?.text === ErrLearnerNotReady.message && triesLeft > 1)
+        this.#world.faults.after(retryDelayMs, () => this.#send(execution, triesLeft - 1));
     });
   }
 
-  #send(
-    kind: Command,
-    execution: Execution,
-    onSuccess: (response: CommandResponse) => void,
-    triesLeft = triesMax,
-  ): void {
+  /** Makes one call of a command, and checks its response. */
+  call(at: SimulatedMember, call: UnaryCall, request: CommandRequest, done: (reply: Reply | null) => void): void {
     const world = this.#world;
-    const { request, at, timeoutMs } = execution;
+    const kind = commandOf(call.rpc);
+    if (kind === undefined) return callUnary(world, at, { ...call, cancels: true }, ({ reply }) => done(reply));
     const rpc: CommandRpc = commandRpcs[kind];
     const onReplySent = ({ code, message, text }: Reply): void => {
       world.trace?.note(null, "change", `${kind}: ${text || "done"}`);
@@ -171,22 +203,21 @@ export class Operator {
       if (code === GrpcCode.OK && !hadEffect(kind, request, rpc.decode(message), at))
         world.fail("a command that reports success has had its effect", `${kind} of ${request.ID} at ${at.name}`);
     };
-    callUnary(world, at, { rpc, message: rpc.encode(request), timeoutMs, cancels: true, onReplySent }, ({ reply }) => {
+    callUnary(world, at, { ...call, cancels: true, onReplySent }, ({ reply }) => {
       if (reply?.code === GrpcCode.OK) {
         this.done++;
         world.faultCounts.note(kind);
-        return onSuccess(rpc.decode(reply.message));
-      }
-      this.rejected++;
-      if (reply?.text === ErrLearnerNotReady.message && triesLeft > 1)
-        world.faults.after(retryDelayMs, () => this.#send(kind, execution, onSuccess, triesLeft - 1));
+      } else this.rejected++;
+      done(reply);
     });
   }
 
-  /** Returns false if the member has been started before. */
+  /** Returns false if the member has been started before, or if its host starts it by rejoining. */
   #start({ id, peerURLs }: Pick<Member, "id" | "peerURLs">): boolean {
     const world = this.#world;
     if (world.memberOf(id) !== undefined) return false;
+    if (world.members.some(({ config, firstUrl }) => config.rejoinAfterLoss && peerURLs.includes(firstUrl)))
+      return false;
     world.join(new SimulatedMember(world, world.members.length, { id, peerURLs }));
     return true;
   }

@@ -16,12 +16,16 @@ import type {
   SnapshotBytes,
 } from "../../src/peer/index.js";
 import { Wire } from "../../src/peer/wire.test-support.js";
+import { ErrTooManyLearners } from "../../src/proto/errors/index.js";
 import type { Acknowledgment, Message, SnapshotMessage } from "../../src/raft/index.js";
 import type { MemoryBackend } from "../../src/storage/backend/index.js";
+import type { SimulatedMember } from "./member.js";
 import type { MemberProcess } from "./process.js";
 import { RelayedLink } from "./relayed-link.js";
+import { startTransfer } from "./transfer.js";
 
 const probeIntervalMs = 2000;
+const downloadMs = 20;
 
 /** Handles a request at the peer that receives it. */
 type Serve<T> = (peer: SimulatedPeers, respond: (response: T) => void) => void;
@@ -51,6 +55,8 @@ export class SimulatedPeers implements PeerNetwork {
   readonly #arrived: { readonly message: Message; readonly peerId: bigint }[] = [];
   readonly #links = new Map<bigint, RelayedLink>();
   #peerIds: ReadonlySet<bigint> = new Set();
+  /** The URLs of the members that have asked this process to replace them. */
+  readonly #rejoiningUrls = new Set<string>();
   #durableToken = -1;
   /** Null before the member starts listening and after it stops. */
   handler: PeerHandler | null = null;
@@ -62,7 +68,10 @@ export class SimulatedPeers implements PeerNetwork {
   attach(handler: PeerHandler): void {
     const { member, clock } = this.#process;
     this.handler = handler;
-    if (member.world.scenario.probes === true) clock.every(probeIntervalMs, () => this.#probe());
+    if (member.world.scenario.probes !== true) return;
+    // Real peers first exchange their claims when they connect.
+    clock.after(member.config.heartbeatInterval, () => this.#probe());
+    clock.every(probeIntervalMs, () => this.#probe());
   }
 
   announceFounder(): void {}
@@ -194,18 +203,14 @@ export class SimulatedPeers implements PeerNetwork {
     const { main, member } = this.#process;
     if (!(file instanceof SimulatedFile)) fail("expected a simulated snapshot file");
     member.world.checker.sent(member, message);
-    let isOver = false;
     if (this.#excludes(message.to) || this.handler?.guard?.isDisputed === true)
       return main.run(1, () => done(new Error("the histories may differ")));
     const decoded = this.#wire.roundTripSnapshot(message);
     if (decoded.kind !== "snapshot") fail(`a snapshot was decoded as ${decoded.kind}`);
-    member.world.network.sendSnapshot(member, decoded, file, (delivered) =>
-      main.run(0, () => {
-        if (isOver) return;
-        isOver = true;
-        done(delivered ? null : new Error("not delivered"));
-      }),
+    const end = startTransfer<boolean>(this.#process, member.world.memberOf(message.to), (isDelivered) =>
+      done(isDelivered === true ? null : new Error("not delivered")),
     );
+    member.world.network.sendSnapshot(member, decoded, file, end);
   }
 
   /** Always false, because simulated disks have no LMDB files. */
@@ -224,9 +229,30 @@ export class SimulatedPeers implements PeerNetwork {
     // A learner may take a second for its report, however short the election timeout is.
     main.run(member.config.electionTimeout + (request.topic === "readiness" ? 1000 : 0), () => end(null));
     const relay = request.topic === "renewLease" || request.topic === "leaseTimeToLive" ? this.#pathTo(id) : null;
-    const serve: Serve<Parameters<typeof end>[0]> = ({ handler }, respond) => handler?.handleRequest(request, respond);
+    const serve: Serve<Parameters<typeof end>[0]> = (peer, respond) => {
+      // The real server has the caller confirm this request, which it can do only while it waits.
+      if (request.topic === "replaceMember" && (isOver || !main.alive || !peer.#mayReplace(member))) respond(null);
+      else peer.#handle(request, respond);
+    };
     if (relay === null) this.#call(id, serve, end);
     else this.#call(relay, (peer, respond) => peer.#call(id, serve, respond), end);
+  }
+
+  #mayReplace({ firstUrl }: SimulatedMember): boolean {
+    const members = [...(this.#process.core?.cluster.view.members.values() ?? [])];
+    if (members.some(({ peerURLs }) => peerURLs.includes(firstUrl))) this.#rejoiningUrls.add(firstUrl);
+    return this.#rejoiningUrls.has(firstUrl);
+  }
+
+  #handle<T extends PeerTopic>(request: PeerRpcRequest<T>, respond: PeerRpcCallback<T>): void {
+    const { world, name } = this.#process.member;
+    this.handler?.handleRequest(request, (response) => {
+      if (response !== null && "error" in response && response.error.message === ErrTooManyLearners.message)
+        world.fail("a read replica does not prevent a rejoin", name);
+      if (request.topic === "version" && response !== null && "value" in response)
+        Object.assign(response.value!, { claim: this.handler?.guard?.claim() });
+      respond(response);
+    });
   }
 
   /** Runs `serve` on the main thread of peer `id`, and passes its response to `done`, unless either is lost. */
@@ -252,9 +278,18 @@ export class SimulatedPeers implements PeerNetwork {
     return [...this.#peerIds].filter((id) => this.activeSince(id) !== null);
   }
 
-  /** Never needed, because simulated members do not repair a corrupt backend. */
-  fetchStore(): Promise<null> {
-    return Promise.resolve(null);
+  fetchStore({ id }: Member): Promise<SnapshotBytes | null> {
+    const { member } = this.#process;
+    const { network, faults } = member.world;
+    const from = member.world.memberOf(id)!;
+    const { process } = from;
+    return new Promise((resolve) => {
+      const end = startTransfer(this.#process, from, resolve);
+      const handler = process?.peers.handler;
+      if (!handler || !network.isIntact(member, from)) return end(null);
+      faults.occurred("download started");
+      process.main.run(downloadMs, () => void handler.openStore().then(end, () => end(null)));
+    });
   }
 
   /** Nothing to do, because every simulated member is an etcd-ts member. */

@@ -9,6 +9,7 @@ import { Registry } from "../../src/platform/metrics/index.js";
 import type { RaftNode } from "../../src/raft/index.js";
 import {
   EtcdServer,
+  planMember,
   requireAuth,
   type MemberClock,
   type MemberCore,
@@ -16,6 +17,7 @@ import {
 } from "../../src/server/index.js";
 import { SimpleTokens } from "../../src/state/auth/index.js";
 import { SimulatedEdge } from "./edge.js";
+import { joinPortsOf } from "./join-ports.js";
 import type { SimulatedMember } from "./member.js";
 import { SimulatedPeers } from "./peers.js";
 import { RequireLeaderChecker } from "./require-leader.js";
@@ -60,7 +62,7 @@ export class MemberProcess {
     this.flusher = new Thread(timeline, this.failed);
     this.clock = clockOf(member, this.main);
     this.storage = new SimulatedStorage(this);
-    this.#start().catch(this.failed);
+    (member.recovery === "rejoin" ? this.#rejoin() : this.#start()).catch(this.failed);
   }
 
   get appliedIndex(): number {
@@ -88,6 +90,12 @@ export class MemberProcess {
     await this.#server!.stop();
   }
 
+  async #rejoin(): Promise<void> {
+    this.edge.close();
+    const { memberId } = await planMember(joinPortsOf(this), { isRejoining: this.member.loss !== "volume" });
+    this.member.rejoinedAs(memberId);
+  }
+
   async #start(): Promise<void> {
     const ports = this.#ports();
     const { logger, registry } = ports;
@@ -95,6 +103,7 @@ export class MemberProcess {
     this.core = server.core;
     this.#startChecks(server.core.raft.node);
     this.member.started();
+    void server.core.ready.then(() => (this.member.publishedIndex ??= server.core.commitIndex));
     if (this.member.world.scenario.authenticates === true) await requireAuth(server, "password");
     await server.core.acceptsCalls;
     this.dispatcher = new Dispatcher(server, this.edge, {

@@ -11,7 +11,10 @@ import type { World } from "./world.js";
 
 /** Time within which a member without disk space must stop serving what it has. */
 const frozenMs = 10_000;
+const measurementMs = 1500;
 const pollMs = 200;
+
+const isWorking = ({ up, availableBytes }: SimulatedMember): boolean => up && availableBytes > 0;
 
 export class QuorumLiveness {
   readonly #world: World;
@@ -26,11 +29,21 @@ export class QuorumLiveness {
     world.network.freeze();
     for (const member of world.members) member.freeze();
     this.#keepQuorum();
-    await world.expectWrites(
+    await this.#expectWrites();
+    const full = world.members.filter((member) => this.#lacksOnlySpace(member));
+    if (full.length === 0) return;
+    // Until they have measured their disks, they store what the quorum writes.
+    const measuredMs = world.timeline.now + measurementMs;
+    await world.expect("time passes", 2 * measurementMs, () => world.timeline.now >= measuredMs);
+    await this.#expectWrites();
+    for (const member of full) if (this.#lacksOnlySpace(member)) await this.#checkNotFrozen(member);
+  }
+
+  #expectWrites(): Promise<void> {
+    return this.#world.expectWrites(
       "liveness: a healed quorum serves",
       (member, hasAnyServed) => this.#quorum.has(member) && (!hasAnyServed || this.#canFollow(member)),
     );
-    for (const member of world.members) if (this.#lacksOnlySpace(member)) await this.#checkNotFrozen(member);
   }
 
   /** Heals more members whenever a membership change that was in flight has changed what a quorum is. */
@@ -51,7 +64,11 @@ export class QuorumLiveness {
       const usable = world.members.filter((member) => ids.includes(member.id) && world.isActive(member));
       const others = usable.filter((member) => !this.#quorum.has(member));
       const missing = (ids.length >> 1) + 1 - (usable.length - others.length);
-      if (missing > 0) for (const member of world.faultRandom.shuffled(others).slice(0, missing)) this.#heal(member);
+      if (missing <= 0) continue;
+      const order = world.faultRandom.shuffled(others);
+      // Usually, the members that are down or full stay so.
+      if (!world.faultRandom.oneIn(4)) order.sort((a, b) => Number(isWorking(b)) - Number(isWorking(a)));
+      for (const member of order.slice(0, missing)) this.#heal(member);
     }
   }
 
@@ -74,9 +91,11 @@ export class QuorumLiveness {
   }
 
   #lacksOnlySpace(member: SimulatedMember): boolean {
-    const { network, members } = this.#world;
+    const { network, leader } = this.#world;
     return (
-      member.availableBytes === 0 && member.runsFreely && members.every((other) => network.isIntact(member, other))
+      member.availableBytes === 0 &&
+      member.runsFreely &&
+      [leader, ...this.#quorum].every((other) => network.isIntact(member, other))
     );
   }
 

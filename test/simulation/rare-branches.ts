@@ -113,6 +113,10 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
   "call waits for its token": at("api/grpc/dispatcher", "this.#authorizer.holdForToken(serve);"),
   "call waits for a rate limit": at("api/grpc/call-throttle", "queue.push("),
   "put rejected by containment": at("server/disk/containment", "this.#rejected.value++;"),
+  "repair keeps the WAL": at("server/recovery/repair", "wal.appendSnapshotMark("),
+  "repair resets the WAL": at("server/recovery/repair", "wal.appendInstall("),
+  "rejoin through the client API": at("server/recovery/rejoin", "return replaceAsClient("),
+  "rejoin after waiting for peers": at("server/bootstrap/wait-for-peers", "const absent ="),
   "defragmentation finished": at("apply/maintenance/defragmenter", 'logger.info("finished defragment");'),
 };
 

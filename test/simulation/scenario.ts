@@ -13,6 +13,11 @@ import type { Congestion, NetworkConditions } from "./network.js";
 export const leader = -1;
 /** Special member number that refers to the member that has joined last. */
 export const newest = -2;
+/** Special member number that refers to the first voter that is not the leader. */
+export const follower = -3;
+
+/** A moment too brief for a fault with a fixed time to hit it. */
+export type FaultTrigger = "promotion proposed" | "removal proposed" | "download started" | "member rejoined";
 
 export type MemberFlags = Partial<Config>;
 
@@ -137,6 +142,12 @@ export type Fault =
     }
   /** From now on, the samples of the member's state are wrong. It must end up in quarantine. */
   | { readonly kind: "diverge"; readonly atMs: number; readonly member: number }
+  /** Empties the data directory while the member is down. */
+  | { readonly kind: "emptyVolume"; readonly atMs: number; readonly member: number; readonly downMs: number }
+  /** The membership changes that followers forward arrive only at the end of this time. */
+  | { readonly kind: "lateChanges"; readonly atMs: number; readonly forMs: number }
+  /** Starts `faults`, whose times count from the next occurrence of `trigger`. */
+  | { readonly kind: "after"; readonly atMs: number; readonly trigger: FaultTrigger; readonly faults: readonly Fault[] }
   | OperatorCommand
   /** Tells `observers` that the member's process has exited, although it keeps running. */
   | {
@@ -266,6 +277,8 @@ export interface Scenario {
   readonly relays?: boolean;
   /** Whether the members probe each other, which carries the data of the divergence check. */
   readonly probes?: boolean;
+  /** Whether the founders know their peers and have --rejoin-after-loss. Otherwise a corrupt member stays down. */
+  readonly recovers?: boolean;
   /** Whether a quorum heals, and must serve, before the other members do. */
   readonly healsQuorumFirst?: boolean;
   readonly snapshotCount: number;

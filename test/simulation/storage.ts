@@ -2,19 +2,27 @@
 import { fail } from "node:assert/strict";
 import type { InstallMark } from "../../src/apply/index.js";
 import { silentLogger } from "../../src/platform/base/index.js";
+import { ConfChangeType, type SnapshotMark } from "../../src/proto/index.js";
 import {
   ApplyClient,
   applySettings,
   encodeLogMetadata,
   firstEntries,
+  HistoryFile,
+  LogLossError,
+  memberPaths,
   pairIdBytes,
+  recordPeerSnapshot,
   ReplayedLog,
+  restoreFromPeer,
+  verifyWalMatchesBackend,
   type MemberStorage,
   type OpenSnapshot,
+  type SnapshotDownloads,
   type StorageHooks,
 } from "../../src/server/index.js";
-import { parseConfState } from "../../src/state/membership/index.js";
-import { Bucket, metaKey, smallBuckets } from "../../src/storage/backend/index.js";
+import { confChangesIn, parseConfState } from "../../src/state/membership/index.js";
+import { Bucket, metaKey, smallBuckets, type MemoryBackend } from "../../src/storage/backend/index.js";
 import { Wal, type WalHandleFactory, type WalOptions } from "../../src/storage/wal/index.js";
 import { SimulatedApplyWorker } from "./apply-worker.js";
 import { methodPaths } from "./edge.js";
@@ -26,6 +34,7 @@ import { backendDigest } from "./state-digest.js";
 
 type Opened = Pick<MemberStorage, "wal" | "log" | "apply" | "ready">;
 
+const paths = memberPaths("data", "");
 const volumeBytes = 2 ** 40;
 const reserveBytes = 2 ** 30;
 const notSimulated = (): never => fail("Maintenance.Snapshot is not simulated");
@@ -60,7 +69,7 @@ export class SimulatedStorage {
       logBytesMax: member.world.scenario.logBytesMax,
       volumes: this.#volumes,
       volumeSpace: () => Promise.resolve({ volumeBytes, freeBytes: member.availableBytes }),
-      paths: { historyFile: "history", containmentFile: "containment" },
+      paths,
       files: this.#files,
       marks: member.marks,
       peerSnapshots: this.#snapshots,
@@ -78,12 +87,58 @@ export class SimulatedStorage {
   async #recover(hooks: StorageHooks): Promise<Opened> {
     const { member } = this.#process;
     const log = new ReplayedLog();
-    const wal = await Wal.open(this.#walOptions(hooks.durable), this.#walFactory());
+    let written = (): void => {};
+    const onDurable = (token: number): void => (member.loss === null ? hooks.durable(token) : written());
+    const wal = await Wal.open(this.#walOptions(onDurable), this.#walFactory());
     member.recovered();
     await wal.replay(log);
+    if (member.recovery === "repair") await this.#repair(wal, log, new Promise((resolve) => (written = resolve)));
     const { client: apply, ready } = await this.#startApply(hooks, log.mark);
-    member.verifyWalMatchesBackend(log, ready.consistentIndex);
+    verifyWalMatchesBackend({ paths }, log, ready);
     return { wal, log, apply, ready };
+  }
+
+  /** `written` resolves when the next write to the WAL is durable. */
+  async #repair(wal: Wal, log: ReplayedLog, written: Promise<void>): Promise<void> {
+    const { member, peers: network } = this.#process;
+    const common = { config: member.config, identity: member.identity, logger: silentLogger };
+    const history = new HistoryFile({
+      ...common,
+      path: paths.historyFile,
+      files: this.#files,
+      walMetadata: wal.metadata,
+    });
+    history.load(log, log.hardState?.commit ?? 0);
+    // No peer may ever confirm the history of a member that failed in its first seconds. If this attempt fails too, the
+    // operator replaces it.
+    if (history.identity.length === 0 && member.world.healed) member.loss = new LogLossError("deleted by the operator");
+    const restored = await restoreFromPeer({ ...common, network, history, downloads: this.#downloads }, log);
+    if (restored !== null) {
+      recordPeerSnapshot(wal, restored);
+      await written;
+    }
+    member.beginRepair();
+  }
+
+  readonly #downloads: SnapshotDownloads = {
+    has: (index) => this.#process.member.snapshots.has(index),
+    fetch: async (source, check) => {
+      const file = await this.#process.peers.fetchStore(source.member);
+      if (!(file instanceof SimulatedFile)) throw new Error("the download failed");
+      const mark = markOf(file.backend);
+      check(mark);
+      await this.#store(file);
+      return mark;
+    },
+  };
+
+  #store(file: SimulatedFile): Promise<void> {
+    const { member, flusher } = this.#process;
+    return this.#write(10, () => {
+      member.snapshots.set(file.backend.consistentIndex, file.backend);
+      member.faultPoint("snapshotStored");
+      if (flusher.alive) file.stored(true);
+    });
   }
 
   /** Creates the backend and the WAL, and waits until a founder's bootstrap entries are durable. */
@@ -152,11 +207,15 @@ export class SimulatedStorage {
   /** Reports what the member writes and applies to the checks. */
   #observe(wal: Wal, apply: ApplyClient): void {
     const { member, edge } = this.#process;
-    const { checker } = member.world;
+    const { checker, faults } = member.world;
     const [append, appendInstall] = [wal.append.bind(wal), wal.appendInstall.bind(wal)];
     wal.append = (work) => {
       for (const batch of work.batches) checker.appended(member, batch);
       if (work.hardState !== null) checker.hardStateWritten(member, work.hardState);
+      for (const { type, context } of confChangesIn(work.batches, Infinity).values()) {
+        if (context?.isPromote === true) faults.occurred("promotion proposed");
+        if (type === ConfChangeType.RemoveNode) faults.occurred("removal proposed");
+      }
       return append(work);
     };
     wal.appendInstall = (mark, hardState, token) => {
@@ -203,15 +262,7 @@ export class SimulatedStorage {
 
   readonly #snapshots: MemberStorage["peerSnapshots"] = {
     open: (_to, opened) => this.#process.main.run(0, () => opened(this.#openStore())),
-    keep: ({ snapshot }, file) => {
-      const { member, flusher } = this.#process;
-      if (!(file instanceof SimulatedFile)) fail("expected a simulated snapshot file");
-      return this.#write(10, () => {
-        member.snapshots.set(snapshot.index, file.backend);
-        member.faultPoint("snapshotStored");
-        if (flusher.alive) file.stored(true);
-      });
-    },
+    keep: (_message, file) => (file instanceof SimulatedFile ? this.#store(file) : fail("expected a simulated file")),
     drop: async (index) => void this.#process.member.snapshots.delete(index),
     dropUpTo: async (lastIndex) => {
       const { snapshots } = this.#process.member;
@@ -226,10 +277,14 @@ export class SimulatedStorage {
     // Building a real snapshot file reads every record, which detects corruption.
     if (storeCorruption !== null) backendDigest(file, smallBuckets);
     if (file.consistentIndex === 0) return new Error("the store is empty");
-    const confState = parseConfState(file.get(Bucket.Meta, metaKey.confState)!);
-    const snapshot = { index: file.consistentIndex, term: file.term, confState, data: new Uint8Array(0) };
+    const snapshot = { ...markOf(file), data: new Uint8Array(0) };
     return { snapshot, size: 0, bytes: new SimulatedFile(file), drop: () => {} };
   }
+}
+
+function markOf(file: MemoryBackend): SnapshotMark {
+  const confState = parseConfState(file.get(Bucket.Meta, metaKey.confState)!);
+  return { index: file.consistentIndex, term: file.term, confState };
 }
 
 const systemError = (code: string): Error => Object.assign(new Error(code), { code });

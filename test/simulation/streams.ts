@@ -4,6 +4,8 @@
  */
 import { CallKind } from "../../src/platform/native/index.js";
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
+import { errorOf, GrpcCode } from "../../src/proto/errors/index.js";
+import type { Method } from "../../src/proto/index.js";
 import type { SimulatedMember } from "./member.js";
 import type { ServerCall } from "./edge.js";
 import type { MemberProcess } from "./process.js";
@@ -51,6 +53,13 @@ export function callUnary(
       end({ reply: null, rejected: false });
     });
   });
+}
+
+/** Returns the response of a call, or throws the error that a client library would. */
+export function responseOf<Response>(rpc: Pick<Method<never, Response>, "decode">, reply: Reply | null): Response {
+  if (reply === null) throw errorOf(GrpcCode.Unavailable, "no response");
+  if (reply.code !== GrpcCode.OK) throw errorOf(reply.code as GrpcCode, reply.text);
+  return rpc.decode(reply.message);
 }
 
 interface StreamHandlers {

@@ -43,6 +43,8 @@ const writeMs = 30_000;
 const retryMs = 100;
 /** Time within which a diverged member must have compared its state with its peers'. */
 const quarantineMs = 30_000;
+/** Time within which a member that has lost its data must be a voter again. */
+const recoveryMs = 60_000;
 /** Time within which watchers must receive all events and members must finish compacting. */
 const catchUpMs = 15_000;
 /** Extra time allowed for a lease to expire after its TTL. */
@@ -120,6 +122,7 @@ export class World {
       this.leaseChecks.proposed(this.memberOf(id)!, entry, this.checker.leaderOf(entry.term));
     this.checker.committed = (index, term) => this.leaseChecks.committed(index, term);
     this.checker.jointChangeProposed = ({ id }) => this.#checkSwap(this.memberOf(id)!);
+    this.checker.voterRemoved = (id) => this.operator.checkRemoval(id);
     this.checker.oracle.alarmRaised = (request) => this.#checkAlarm(request);
     this.network.conditions = scenario.weather;
     this.clients = new Clients(this, scenario.operations);
@@ -253,6 +256,7 @@ export class World {
     await this.expect("a diverged member is quarantined", quarantineMs, () =>
       this.members.every(({ hasDiverged, process }) => !hasDiverged || process?.core?.isQuarantined === true),
     );
+    if (this.scenario.recovers === true) await this.#checkRecovery();
     await this.expectWrites("liveness: a new write succeeds", () => true);
     await this.#checkLeasesExpire();
     await this.expect("liveness: watchers see everything", catchUpMs, () => this.watchClients.done);
@@ -290,8 +294,8 @@ export class World {
   #describe(): string {
     const watches = this.watchClients.describe();
     const members = this.members
-      .map(({ name, process, stoppedOnCorruption, up, isFrozen }) => {
-        if (stoppedOnCorruption) return `${name} corrupt`;
+      .map(({ name, process, loss, exitReason, up, isFrozen }) => {
+        if (loss !== null) return `${name} without data (${exitReason})`;
         if (process === null || !up) return `${name} down`;
         const { term, commitIndex, leader } = process.core!;
         const open = `${process.edge.openCalls} calls open, ${process.core!.withdrawal.health.state}${isFrozen ? ", not healed" : ""}`;
@@ -320,6 +324,26 @@ export class World {
       this.clients.done && this.members.every(({ process }) => process === null || process.edge.openCalls === 0);
     const timeouts = (): number => Math.min(this.#droppedProposals, this.scenario.operations.length);
     await this.expect("liveness: requests finish", finishMs, done, () => timeouts() * requestTimeoutMs(this.config));
+  }
+
+  /** Checks that each founder's host runs a voter again. The operator moves the data of a quarantined one away. */
+  async #checkRecovery(): Promise<void> {
+    for (const member of this.members) {
+      if (member.storeCorruption !== null && member.up) readAll(member);
+      if (!member.isQuarantined) continue;
+      member.restartAfter(0);
+      member.disk.flipBit(this.diskRandom);
+      await this.#until(this.timeline.now + 10 * startedMs, () => false);
+      member.restartAfter(0);
+      member.loss = "volume";
+    }
+    const isSettled = ({ current }: SimulatedMember): boolean => {
+      const { membership } = this.checker;
+      const listed = membership.find(({ peerURLs }) => peerURLs.includes(current.firstUrl));
+      return current.up && listed?.id === current.id && !listed.isLearner;
+    };
+    const founders = this.members.filter(({ joins }) => !joins);
+    await this.expect("liveness: members recover", recoveryMs, () => founders.every(isSettled));
   }
 
   /** Checks that a write and a linearizable read succeed on each member that `mustServe`, and that no alarm remains. */
@@ -375,9 +399,9 @@ export class World {
     });
   }
 
-  /** Returns whether the member is not corrupt, diverged or removed. */
-  isActive({ stoppedOnCorruption, hasDiverged, removed, id }: SimulatedMember): boolean {
-    if (stoppedOnCorruption || hasDiverged || removed) return false;
+  /** Returns whether the member has its data, and is neither diverged nor removed. */
+  isActive({ loss, hasDiverged, removed, id }: SimulatedMember): boolean {
+    if (loss !== null || hasDiverged || removed) return false;
     return this.members.every(({ process }) => process?.core?.cluster.view.removed.has(id) !== true);
   }
 
@@ -415,7 +439,7 @@ export class World {
   #areInService(): boolean {
     return this.checker.membership.every(({ id }) => {
       const member = this.memberOf(id);
-      if (member?.stoppedOnCorruption === true || member?.hasDiverged === true) return true;
+      if (member?.recovery === "exit" || member?.hasDiverged === true) return true;
       const state = member?.process?.core?.withdrawal.health.state;
       return (state === "serving" || state === "drained") && this.isActive(member!);
     });
@@ -495,6 +519,8 @@ function configOf(scenario: Scenario): Config {
   const given: [OptionName, unknown][] = [
     ["heartbeat-interval", scenario.heartbeatMs],
     ["election-timeout", scenario.electionMs],
+    ["initial-cluster-token", "simulation"],
+    ["initial-cluster-state", "existing"],
     ["pre-vote", scenario.preVote],
     ["auto-withdraw", scenario.autoWithdraw ?? true],
     ["strict-reconfig-check", scenario.strict ?? true],

@@ -232,12 +232,14 @@ export const layerOrder: Readonly<Record<string, readonly string[]>> = {
  * Individual imports that may bypass an index.ts. The protobuf generator cannot load the index.ts that re-exports its
  * own output. The list of served RPCs is needed only to generate the docs, so it is not exported. The console
  * converts keys as the client library does, without making that a public API.
- * The index.ts of src/testing is a public API, so it does not export the flags of local members.
+ * The index.ts of src/testing is a public API, so it does not export the flags of local members. The simulation runs
+ * etcdctl's membership commands without loading its other commands.
  */
 export const allowedDeepImports: ReadonlySet<string> = new Set([
   "scripts/cluster.ts → src/testing/member-flags.ts",
   "test/support/cluster.ts → src/testing/member-flags.ts",
   "test/support/member.ts → src/testing/member-flags.ts",
+  "test/simulation/join-command.ts → src/tools/etcdctl/member-join.ts",
   "scripts/proto/decoder.ts → src/proto/descriptor.ts",
   "scripts/proto/encoder.ts → src/proto/wire.ts",
   "scripts/proto/plan.ts → src/proto/descriptor.ts",
