@@ -116,6 +116,21 @@ test("a stalled leader stays if the other voters cannot form a quorum", () => {
   assert.deepEqual([alone.transfers.length, alone.steppedDown], [0, 0]);
 });
 
+test("after a long stall, a leader steps down if a voter that it does not reach could complete a quorum", () => {
+  for (const [isActive, otherMatch, steppedDown] of [
+    [false, 10, 1],
+    [false, 9, 0],
+    [true, 10, 0],
+  ] as const) {
+    const harness = new Harness(3);
+    harness.active.set(2n, 0).set(3n, 0);
+    harness.followers[1] = { ...harness.followers[1]!, isActive, match: 9 };
+    harness.followers[2] = { ...harness.followers[2]!, match: otherMatch };
+    harness.stall(11_000);
+    assert.deepEqual([harness.transfers, harness.steppedDown], [[], steppedDown]);
+  }
+});
+
 test("a stalled leader stays if the disks of its followers have stalled too", () => {
   const harness = new Harness(3);
   harness.followers = harness.followers.map((follower) => ({ ...follower, match: 9 }));

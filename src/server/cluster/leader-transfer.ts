@@ -252,6 +252,7 @@ export class LeaderTransfer {
       isDemoted: this.#isDemoted,
       isShuttingDown: false,
       isWalHung: this.isStalled(this.#stalledMs),
+      isWalHungForLong: this.#stalledMs > 10 * this.#options.electionMs,
       ailment: this.#health.ailment,
       blockingFollowers: this.#health.blockingFollowers,
       acceptedBidder: null,

@@ -49,6 +49,8 @@ export interface Leadership {
   readonly isShuttingDown: boolean;
   /** Whether no WAL write has completed for two election timeouts. */
   readonly isWalHung: boolean;
+  /** The same for ten election timeouts. */
+  readonly isWalHungForLong: boolean;
   readonly ailment: Ailment | null;
   /** See `Withdrawal.blockingFollowers`. */
   readonly blockingFollowers: readonly bigint[];
@@ -120,7 +122,11 @@ function forFullQuorum({ candidates, blockingFollowers }: Leadership): Leadershi
 
 function forHungWal(seen: Leadership): LeadershipDecision | null {
   const storing = seen.candidates.filter(({ isActive, match }) => isActive && match > seen.match);
-  if (!seen.isWalHung || !canElectAlone(storing, seen)) return null;
+  if (!seen.isWalHung) return null;
+  if (!canElectAlone(storing, seen))
+    return seen.isWalHungForLong && mayHaveHiddenQuorum(storing, seen)
+      ? { action: "stepDown", motive: "wal-hung" }
+      : null;
   return (
     transfer(
       "wal-hung",
@@ -155,6 +161,12 @@ function forAilment(seen: Leadership): LeadershipDecision | null {
  */
 function canElectAlone(voters: readonly Candidate[], { candidates, isCommitting }: Leadership): boolean {
   return isCommitting && voters.length >= quorumOf(candidates.length + 1);
+}
+
+/** Voters that this leader does not reach may be down, but they may also reach those that are `storing` its entries. */
+function mayHaveHiddenQuorum(storing: readonly Candidate[], { candidates }: Leadership): boolean {
+  const unreached = candidates.filter(({ isActive, connectedSinceMs }) => !isActive || connectedSinceMs === null);
+  return unreached.length > 0 && new Set([...storing, ...unreached]).size >= quorumOf(candidates.length + 1);
 }
 
 /** Chooses the best of `eligible`. Returns null if there is none. */
