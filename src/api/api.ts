@@ -16,9 +16,9 @@ import {
 } from "../platform/base/index.js";
 import { addressText, hasFeature, type Config } from "../platform/config/index.js";
 import type { EtcdError } from "../proto/errors/index.js";
-import { ProcessMetrics, registry } from "../platform/metrics/index.js";
+import { addressSpaceBytesMax, ProcessMetrics, registry } from "../platform/metrics/index.js";
 import { serverVersionText } from "../state/membership/index.js";
-import { auditUser, Mailbox, setGatewayMailbox, startEdge, type Edge } from "../platform/native/index.js";
+import { auditUser, Mailbox, setGatewayMailbox, startEdge, usableCores, type Edge } from "../platform/native/index.js";
 import { raftStatusOf, requestTimeoutMs, type EtcdServer } from "../server/index.js";
 import { AuditLog } from "./audit-log.js";
 import { auditRules } from "./audit-rules.js";
@@ -29,9 +29,12 @@ import { GrpcMetrics } from "./grpc/metrics.js";
 import { Dispatcher } from "./grpc/dispatcher.js";
 import { methodKind, servedMethods } from "./grpc/methods.js";
 import {
+  descriptorsPerGatewayThread,
   gatewayPathsOf,
+  gatewayThreadsMax,
   type GatewayCounts,
-  HttpThread,
+  type HttpThread,
+  HttpThreads,
   probePaths,
   ProbeServer,
   unknownState,
@@ -126,7 +129,9 @@ class ClientApi implements Api {
   #dispatcher: Dispatcher | null = null;
   #server: EtcdServer | null = null;
   #grpcMetrics: GrpcMetrics | null = null;
-  #http: HttpThread | null = null;
+  /** Maximum number of threads that the JSON gateway may use besides the HTTP thread. */
+  readonly #gatewayThreadsMax: number;
+  #http: HttpThreads | null = null;
   #probeServer: ProbeServer | null = null;
   #resolveReady = (): void => {};
   /** Whether the member has joined the cluster. From then on it serves health probes. */
@@ -157,6 +162,14 @@ class ClientApi implements Api {
       "listen-client-urls": config.listenClientUrls.map(({ text }) => text),
     });
     this.#spans = config.enableDistributedTracing ? exporterOf(config, options) : null;
+    const descriptors = clientDescriptorsMax();
+    const resources = {
+      cores: usableCores(),
+      descriptors,
+      memoryBytes: memoryBudget().limitBytes,
+      addressSpaceBytes: addressSpaceBytesMax(),
+    };
+    this.#gatewayThreadsMax = config.enableGrpcGateway ? gatewayThreadsMax(resources) : 0;
     this.#edge = startEdge(
       {
         listeners: edgeListeners(config, { clients: this.#sockets.clients.path, metrics: this.#sockets.metrics.path }),
@@ -168,7 +181,7 @@ class ClientApi implements Api {
         })),
         receiveBytesMax: this.#messageBytesMax,
         maxConcurrentStreams: config.maxConcurrentStreams,
-        descriptorsMax: clientDescriptorsMax(),
+        descriptorsMax: descriptors - this.#gatewayThreadsMax * descriptorsPerGatewayThread,
         bufferShare: memoryBudget().bufferShare,
         // A login can wait long for its hash, which is skipped if the client has closed its connection.
         longPollHttpPaths: servedMethods.flatMap(({ path, isEndless, owner }) =>
@@ -225,11 +238,11 @@ class ClientApi implements Api {
    * startup time and memory.
    */
   #startHttp(): HttpThread {
-    if (this.#http !== null) return this.#http;
+    if (this.#http !== null) return this.#http.first;
     const fatal = (error: Error): void =>
       this.#options.fatal("the HTTP thread failed", { error: error.message, stack: error.stack });
     const { commandLine } = this.#options;
-    this.#http = new HttpThread({
+    this.#http = new HttpThreads(this.#gatewayThreadsMax, {
       data: this.#httpData(),
       metricsTexts: (counts) => this.#metricsTexts(counts),
       debugVars: () => debugVars(commandLine, this.#server === null ? null : raftStatusOf(this.#server.core.raft.node)),
@@ -239,9 +252,9 @@ class ClientApi implements Api {
       logger: this.#logger,
       onFailure: fatal,
     });
-    this.#http.listening.then(() => this.#onHttpListening()).catch(fatal);
+    this.#http.first.listening.then(() => this.#onHttpListening()).catch(fatal);
     this.stateChanged();
-    return this.#http;
+    return this.#http.first;
   }
 
   #onHttpListening(): void {

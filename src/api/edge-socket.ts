@@ -13,6 +13,7 @@ import { basename, dirname, join } from "node:path";
 import { pinSocketToFd } from "../platform/native/index.js";
 
 const procFdDir = "/proc/self/fd";
+const memoryDir = "/dev/shm";
 
 export class EdgeSocket {
   /** The path to which the edge connects. Connections fail until the HTTP thread is listening. */
@@ -23,7 +24,7 @@ export class EdgeSocket {
   /** The descriptor that `path` refers to, or null on systems without /proc/self/fd. */
   readonly #descriptor: number | null;
   /** Descriptor of the socket's directory. Open only between `prepareListen` and `ready`. */
-  #dirDescriptor = 0;
+  #dirDescriptor: number | null = null;
 
   /** `file` must be in a directory that other users cannot read. */
   constructor(file: string) {
@@ -32,6 +33,18 @@ export class EdgeSocket {
     if (!hasProcFd) this.#moveTo(tmpdir());
     this.#descriptor = hasProcFd ? openSync("/dev/null", "r") : null;
     this.path = this.#descriptor === null ? this.#file : `${procFdDir}/${this.#descriptor}`;
+  }
+
+  /** Returns a socket whose file is in memory if possible, so that a stalled disk cannot block its creation. */
+  static inMemory(): EdgeSocket {
+    const socket = new EdgeSocket("http.sock");
+    try {
+      socket.#moveTo(isWritable(memoryDir) ? memoryDir : tmpdir());
+    } catch (error) {
+      socket.close();
+      throw error;
+    }
+    return socket;
   }
 
   /** Removes the socket file, which remains if a member stops or is killed while it is starting to listen. */
@@ -46,15 +59,20 @@ export class EdgeSocket {
   prepareListen(): string {
     if (this.#descriptor === null) return this.#file;
     // A container with a read-only root file system usually still has /dev/shm.
-    const fallbacks = [tmpdir(), "/dev/shm"].filter(isWritable);
+    const fallbacks = [tmpdir(), memoryDir].filter(isWritable);
     for (;;) {
       this.#dirDescriptor = openSync(dirname(this.#file), "r");
       const path = `${procFdDir}/${this.#dirDescriptor}/${basename(this.#file)}`;
       const fallback = fallbacks.shift();
       if (fallback === undefined || canListen(path)) return path;
-      closeSync(this.#dirDescriptor);
+      this.#closeDir();
       this.#moveTo(fallback);
     }
+  }
+
+  #closeDir(): void {
+    if (this.#dirDescriptor !== null) closeSync(this.#dirDescriptor);
+    this.#dirDescriptor = null;
   }
 
   #moveTo(parent: string): void {
@@ -73,12 +91,13 @@ export class EdgeSocket {
     if (this.#descriptor === null) return;
     // --rejoin-after-loss may have renamed the directory since `prepareListen`.
     pinSocketToFd(`${procFdDir}/${this.#dirDescriptor}/${basename(this.#file)}`, this.#descriptor);
-    closeSync(this.#dirDescriptor);
+    this.#closeDir();
     this.#removeTemporaryDir();
   }
 
-  /** Releases the socket. Call after the edge has stopped. */
+  /** Releases the socket. Call once the edge no longer connects to it. */
   close(): void {
+    this.#closeDir();
     this.#removeTemporaryDir();
     if (this.#descriptor !== null) closeSync(this.#descriptor);
   }

@@ -243,15 +243,27 @@ pub fn gateway_submit(bytes: &[u8], length: u32) {
     edge::gateway_submit(&bytes[..length as usize]);
 }
 
-/// Sets the size of the responses that the HTTP thread holds for its clients.
+/// Sets the size of the responses that an HTTP thread holds for its clients, and returns the total of all threads.
 #[napi]
-pub fn set_gateway_unsent_bytes(bytes: f64) {
-    edge::set_gateway_unsent_bytes(bytes as u64);
+pub fn set_gateway_unsent_bytes(thread: u32, bytes: f64) -> f64 {
+    edge::set_gateway_unsent_bytes(thread as usize, bytes as u64) as f64
 }
 
-/// Sets the mailbox that receives replies to the JSON gateway's calls. With null, those replies are discarded.
+/// Opens a further HTTP thread to the JSON gateway's clients or, with null, closes it.
 #[napi]
-pub fn set_gateway_mailbox(handle: Option<u32>) -> Result<()> {
+pub fn set_gateway_socket(thread: u32, path: Option<String>) {
+    edge::BALANCER.set_socket(thread as usize, path.map(Into::into));
+}
+
+/// Returns the number of the JSON gateway's clients that are assigned to an HTTP thread.
+#[napi]
+pub fn gateway_clients(thread: u32) -> u32 {
+    edge::BALANCER.clients(thread as usize)
+}
+
+/// Sets the mailbox that receives replies to an HTTP thread's calls. With null, those replies are discarded.
+#[napi]
+pub fn set_gateway_mailbox(thread: u32, handle: Option<u32>) -> Result<()> {
     let mailbox = match handle {
         None => None,
         Some(handle) => match Mailbox::find(handle) {
@@ -263,7 +275,7 @@ pub fn set_gateway_mailbox(handle: Option<u32>) -> Result<()> {
             found => found,
         },
     };
-    edge::set_gateway_mailbox(mailbox);
+    edge::set_gateway_mailbox(thread as usize, mailbox);
     Ok(())
 }
 

@@ -3,7 +3,7 @@
  * reply batch records. Calls made in one iteration of the event loop are sent in one batch.
  *
  * Invariants:
- * - Call IDs have bit 31 set and are unique among the calls in flight.
+ * - Call IDs have bit 31 set, are in the range of their thread, and are unique among the calls in flight.
  * - At most `callsMax` calls are in flight, not counting internal calls and the member's own.
  * - Each call is settled exactly once.
  */
@@ -13,6 +13,7 @@ import {
   CallFlag,
   CallKind,
   callHeaderBytes,
+  callIdsPerHttpThread,
   gatewayCallBit,
   MetadataTag,
   PartCode,
@@ -101,14 +102,17 @@ export interface CallCounter {
 
 interface CallClientOptions {
   readonly callsMax: number;
+  /** The number of this HTTP thread, and the last sequence number that it has used. */
+  readonly thread?: number;
+  readonly sequence?: number | undefined;
   readonly counter?: CallCounter;
   /** Receives every call except internal calls and the member's own. */
   readonly audit?: Audit | undefined;
   readonly samplesLoad?: boolean;
 }
 
-/** Highest sequence number. The two call IDs above it (all ones, and one less) mean "no call" elsewhere. */
-const sequenceMax = 0x7fff_fffd;
+/** Highest sequence number. On the last thread, the two call IDs above it mean "no call" elsewhere. */
+const sequenceMax = callIdsPerHttpThread - 3;
 /** A batch is sent immediately once it exceeds this size. */
 const batchBytesMax = 1 << 20;
 
@@ -118,7 +122,8 @@ export class CallClient {
   readonly #inFlight = new Map<number, CallState>();
   /** Number of internal calls in `#inFlight`. */
   #internalCount = 0;
-  #sequence = 0;
+  readonly #idBase: number;
+  #sequence: number;
   #batch = new Uint8Array(1 << 16);
   #view = new DataView(this.#batch.buffer);
   #length = 0;
@@ -131,9 +136,16 @@ export class CallClient {
   constructor(submit: Submit, options: CallClientOptions) {
     this.#submit = submit;
     this.#callsMax = options.callsMax;
+    this.#idBase = gatewayCallBit + (options.thread ?? 0) * callIdsPerHttpThread;
+    this.#sequence = options.sequence ?? 0;
     this.#counter = options.counter;
     this.#audit = options.audit;
     this.#samplesLoad = options.samplesLoad ?? false;
+  }
+
+  /** Sequence number in the ID of the last call. */
+  get sequence(): number {
+    return this.#sequence;
   }
 
   /** Number of calls in flight. */
@@ -206,6 +218,11 @@ export class CallClient {
   /** Fails all calls in flight. Called when the server stops. */
   close(): void {
     this.#closed = true;
+    this.cancelAll();
+  }
+
+  /** Fails all calls in flight. Before `close`, this also tells the main thread. */
+  cancelAll(): void {
     for (const id of this.#inFlight.keys()) this.cancel(id, new ErrStopped());
   }
 
@@ -293,8 +310,8 @@ export class CallClient {
 
   #nextId(): number {
     do this.#sequence = this.#sequence >= sequenceMax ? 1 : this.#sequence + 1;
-    while (this.#inFlight.has(gatewayCallBit + this.#sequence));
-    return gatewayCallBit + this.#sequence;
+    while (this.#inFlight.has(this.#idBase + this.#sequence));
+    return this.#idBase + this.#sequence;
   }
 
   #append(id: number, kind: CallKind, call: Call): void {

@@ -16,14 +16,20 @@ export interface GatewayCounts {
   readonly versions: readonly ClientVersionCount[];
 }
 
+/** Adds up the counts of two threads. The result may list a version twice. */
+export function sumOfCounts(a: GatewayCounts, b: GatewayCounts): GatewayCounts {
+  return { numbers: a.numbers.map((count, i) => count + b.numbers[i]!), versions: [...a.versions, ...b.versions] };
+}
+
 export class GatewayCounter implements CallCounter {
   readonly #numbers: Float64Array;
   readonly #versions = new Map<string, { unary: number; stream: number }>();
   readonly #totals: number;
 
-  constructor(methods: number) {
+  constructor(methods: number, initial?: GatewayCounts) {
     this.#totals = methods * edgeCounters.perMethod;
-    this.#numbers = new Float64Array(this.#totals + edgeCounters.totals);
+    this.#numbers = initial?.numbers ?? new Float64Array(this.#totals + edgeCounters.totals);
+    for (const { version, ...count } of initial?.versions ?? []) this.#versions.set(version, count);
   }
 
   /** The cumulative counts since startup. */

@@ -9,6 +9,12 @@ import type { ServerState } from "./server-state.js";
 
 /** The worker's startup parameters. */
 export interface HttpWorkerData {
+  /** The number of a further thread of the JSON gateway. Default: 0, the HTTP thread. */
+  readonly thread?: number;
+  /** What the previous worker with this number has left. */
+  readonly history?: CallHistory | undefined;
+  /** Whether to send "busy" messages. */
+  readonly reportsBusy?: boolean;
   /** The Unix socket to which the edge forwards clients' HTTP/1.1 connections. */
   readonly socketPath: string;
   /**
@@ -41,6 +47,13 @@ export interface HttpWorkerData {
   readonly state: ServerState;
   /** Shared memory of the `AlarmBoard`, which the apply thread writes. */
   readonly alarmBoard: SharedArrayBuffer;
+}
+
+/** The calls that a thread has made. */
+export interface CallHistory {
+  readonly counts: GatewayCounts;
+  /** Sequence number in the ID of the last call. */
+  readonly sequence: number;
 }
 
 interface Profiling {
@@ -76,12 +89,23 @@ export type ToHttpWorker =
   | { readonly kind: "probed"; readonly result: ProbeResult }
   /** The response to a "metrics", "vars", "profiles" or "read" request. */
   | { readonly kind: "texts"; readonly id: number; readonly texts: readonly string[] }
+  /** Requests a "report", with a profile of the thread if `profile` is set. */
+  | { readonly kind: "inspect"; readonly id: number; readonly profile: ProfileRequest | undefined }
   | { readonly kind: "close" };
 
 export type FromHttpWorker =
   /** The worker has loaded its modules. Until then, another can take its place. */
   | { readonly kind: "loaded" }
-  | { readonly kind: "listening" }
+  | { readonly kind: "listening"; readonly statFile: string }
+  /** The thread has so much work that further threads may help. */
+  | { readonly kind: "busy" }
+  /** The response to "inspect". A further thread also sends one, with ID 0, when it closes. */
+  | {
+      readonly kind: "report";
+      readonly id: number;
+      readonly history: CallHistory;
+      readonly profiles: readonly string[];
+    }
   /** A call that was handed over has completed or been canceled. */
   | { readonly kind: "callEnded"; readonly id: number }
   /** Requests the other threads' metrics, and reports the gateway's call counts. */

@@ -9,6 +9,7 @@ import {
   type ProfileRequest,
   profileThread,
   sampleHeap,
+  silentLogger,
   type ThreadProfile,
 } from "../../platform/base/index.js";
 import { auditCall, CallFlag, ReplyKind, setGatewayUnsentBytes } from "../../platform/native/index.js";
@@ -32,12 +33,16 @@ import { probeHandlers } from "./probes.js";
 import { Router } from "./router.js";
 import type { ServerState } from "./server-state.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
+import { ownStatFile } from "./utilization.js";
 import { loadUws, type Uws } from "./uws.js";
 
-/** Maximum number of calls in flight, as in the edge. Each has a connection or stream of its own. */
+/** Maximum number of calls in flight on one thread. Each has a connection or stream of its own, which the edge limits. */
 const callsMax = 1 << 20;
 /** How long /metrics and /debug/vars wait for the other threads. */
 const textsTimeoutMs = 10_000;
+/** Event loop utilization, over at least the interval, from which further threads are worth their memory. */
+const busyUtilization = 0.4;
+const busyCheckIntervalMs = 250;
 const anyKey = Uint8Array.of(0);
 
 /** The channels through which the service reaches the main thread. */
@@ -61,6 +66,9 @@ export class HttpService {
   /** Callbacks of the pending requests to the main thread, by request ID. */
   readonly #pendingRequests = new Map<number, (texts: readonly string[]) => void>();
   #lastRequestId = 0;
+  #loopTimes = performance.eventLoopUtilization();
+  /** Time of the next check whether the thread is busy. */
+  #busyCheckMs = performance.now() + busyCheckIntervalMs;
   readonly #logger: PortLogger;
   readonly #requestLog: RequestLog;
   #state: ServerState;
@@ -75,9 +83,17 @@ export class HttpService {
     this.#data = data;
     this.#send = send;
     this.#state = data.state;
-    this.#counter = new GatewayCounter(data.served.length);
+    this.#counter = new GatewayCounter(data.served.length, data.history?.counts);
+    const { thread = 0, samplesLoad } = data;
     const audit = data.isAudited ? auditCall : undefined;
-    this.client = new CallClient(submit, { callsMax, counter: this.#counter, audit, samplesLoad: data.samplesLoad });
+    this.client = new CallClient(submit, {
+      callsMax,
+      counter: this.#counter,
+      audit,
+      samplesLoad,
+      thread,
+      sequence: data.history?.sequence,
+    });
     const logger = new PortLogger(send, data.logsDebug);
     const { messageBytesMax, served, slowAfterMs, logsDebug } = data;
     this.#logger = logger;
@@ -91,11 +107,11 @@ export class HttpService {
       ended: (id) => send({ kind: "callEnded", id }),
     });
     const shared = {
-      uws: data.avoidsUws ? undefined : findUws(logger),
+      uws: data.avoidsUws ? undefined : findUws(thread === 0 ? logger : silentLogger),
       logger,
       messageBytesMax,
       bodyBytesMax: jsonGrowthMax * messageBytesMax,
-      unsent: new UnsentBytes({ ...unsentBytesDefaults, report: setGatewayUnsentBytes }),
+      unsent: new UnsentBytes({ ...unsentBytesDefaults, report: (bytes) => setGatewayUnsentBytes(thread, bytes) }),
     };
     const handlers = this.#probes(logger);
     this.#server = new HttpServer({ ...shared, handlers: this.#router(handlers, logger) });
@@ -111,13 +127,14 @@ export class HttpService {
     const { socketPath, metricsSocketPath } = this.#data;
     await this.#server.listen(socketPath);
     if (metricsSocketPath !== undefined) await this.#metricsServer?.listen(metricsSocketPath);
-    this.#send({ kind: "listening" });
+    this.#send({ kind: "listening", statFile: ownStatFile() });
   }
 
   /** Handles a message from the gateway's mailbox, `bytes[start, end)`: replies to calls, or one record of a channel. */
   receiveReplies(bytes: Uint8Array, start: number, end: number): void {
     if (bytes[start + 8] === ReplyKind.Channel) this.#channels.receive(bytes.subarray(start, end));
     else this.client.receive(bytes, start, end);
+    if (this.#data.reportsBusy === true) this.#checkBusy();
   }
 
   /** Handles a message from the main thread. */
@@ -149,6 +166,9 @@ export class HttpService {
       case "writableCall":
         this.#concurrency.writable(message.id);
         break;
+      case "inspect":
+        void this.#inspect(message.id, message.profile);
+        break;
       case "close":
         this.stop();
     }
@@ -156,10 +176,35 @@ export class HttpService {
 
   /** Fails the calls in flight, and closes all connections and listeners. */
   stop(): void {
+    if (this.#data.thread !== undefined) {
+      // The member outlives a further thread, which may not have noticed yet that its last clients have gone.
+      this.client.cancelAll();
+      this.#report(0, []);
+    }
     this.client.close();
     this.#channels.close();
     this.#server.close();
     this.#metricsServer?.close();
+  }
+
+  async #inspect(id: number, request: ProfileRequest | undefined): Promise<void> {
+    const profile = request && (await profileThread("http", request).catch(() => undefined));
+    this.#report(id, profile === undefined ? [] : [profile]);
+  }
+
+  #report(id: number, profiles: readonly string[]): void {
+    const history = { counts: this.#counter.counts, sequence: this.client.sequence };
+    this.#send({ kind: "report", id, history, profiles });
+  }
+
+  /** Tells the main thread if this one is busy. Replies prompt the check, so that an idle thread needs no timer. */
+  #checkBusy(): void {
+    const nowMs = performance.now();
+    if (nowMs < this.#busyCheckMs) return;
+    this.#busyCheckMs = nowMs + busyCheckIntervalMs;
+    const { utilization } = performance.eventLoopUtilization(this.#loopTimes);
+    this.#loopTimes = performance.eventLoopUtilization();
+    if (utilization > busyUtilization) this.#send({ kind: "busy" });
   }
 
   /** Returns the metrics and health check handlers by path. */

@@ -7,14 +7,17 @@
  * or exit in a way that runs no cleanup.
  * Thread: main.
  */
+import { setTimeout as delay } from "node:timers/promises";
 import type { Transferable, Worker } from "node:worker_threads";
 import { startThread, type Logger, type ProfileRequest } from "../../platform/base/index.js";
+import { gatewayClients } from "../../platform/native/index.js";
 import type { GatewayCounts } from "./gateway-counts.js";
 import type { ProbeResult } from "./health-checks.js";
-import type { ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
+import type { CallHistory, ConcurrencyMessage, FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import type { ServerState } from "./server-state.js";
+import { Utilization } from "./utilization.js";
 
-interface HttpThreadOptions {
+export interface HttpThreadOptions {
   readonly data: HttpWorkerData;
   /**
    * Returns the metrics text of every thread except the HTTP thread. `counts` are the gateway's call counts to include.
@@ -33,12 +36,16 @@ interface HttpThreadOptions {
   readonly earlyRead: (isSerializable: boolean) => Promise<readonly string[]>;
   /** Called when a call that was handed over has ended. */
   readonly onCallEnded: (callId: number) => void;
+  readonly onBusy?: () => void;
+  /** Number of attempts to start the worker. Default: `startAttemptsMax`. */
+  readonly startAttempts?: number;
   readonly logger: Logger;
   readonly onFailure: (error: Error) => void;
 }
 
 /** JSON may be nested 10,000 levels deep, and the decoder is recursive. */
 const stackSizeMb = 16;
+const historyTimeoutMs = 3000;
 const startRetryMs = 1000;
 /** Number of attempts to start the worker. It also limits the time for which messages are queued. */
 const startAttemptsMax = 60;
@@ -54,6 +61,13 @@ export class HttpThread {
   #onListening: () => void = () => {};
   #isClosing = false;
   #onFailure: (error: Error) => void = () => {};
+  /** Set from the time at which the worker listens until it exits. */
+  #utilization: Utilization | undefined;
+  /** Callbacks of the pending "inspect" requests, by ID. */
+  readonly #inspections = new Map<number, (profiles: readonly string[]) => void>();
+  #lastInspectionId = 0;
+  /** The calls that the worker has last reported. */
+  history: CallHistory | undefined;
 
   /** Starts the worker. Messages sent before it is listening are queued. */
   constructor(options: HttpThreadOptions) {
@@ -71,7 +85,7 @@ export class HttpThread {
   #start(attempt: number): void {
     if (this.#isClosing) return;
     const retry = (error: Error): void => {
-      if (attempt === startAttemptsMax) return this.#fail(error);
+      if (attempt === (this.#options.startAttempts ?? startAttemptsMax)) return this.#fail(error);
       this.#options.logger.warn("failed to start the HTTP thread; retrying", { error: error.message });
       setTimeout(() => this.#start(attempt + 1), startRetryMs).unref();
     };
@@ -84,6 +98,8 @@ export class HttpThread {
       worker.on("error", (error: Error) => (failure = error));
       // Unlike "error", this event follows all messages of the worker.
       worker.on("exit", (code) => {
+        this.#utilization = undefined;
+        for (const resolve of this.#inspections.values()) resolve([]);
         failure ??= new Error(`the HTTP thread exited with code ${code}`);
         if (this.#worker === null) retry(failure);
         else this.#fail(failure);
@@ -118,6 +134,37 @@ export class HttpThread {
     this.#post(message, transfer === undefined ? [] : [transfer]);
   }
 
+  /** Number of gateway clients that the edge has assigned to the thread. */
+  get clients(): number {
+    return gatewayClients(this.#options.data.thread ?? 0);
+  }
+
+  pollUtilization(): number {
+    return this.#utilization?.poll() ?? 0;
+  }
+
+  /** Whether the worker owes a report, such as a profile. */
+  get isInspected(): boolean {
+    return this.#inspections.size > 0;
+  }
+
+  /** Fetches `history`, unless the worker is too busy to respond in time. */
+  async updateHistory(): Promise<void> {
+    await Promise.race([this.#inspect(undefined), delay(historyTimeoutMs, undefined, { ref: false })]);
+  }
+
+  /** Returns the worker's JSON-encoded `ThreadProfile`, or an empty array if it cannot be taken. */
+  profile(request: ProfileRequest): Promise<readonly string[]> {
+    return this.#inspect(request);
+  }
+
+  #inspect(profile: ProfileRequest | undefined): Promise<readonly string[]> {
+    if (this.#utilization === undefined || this.#isClosing) return Promise.resolve([]);
+    const id = ++this.#lastInspectionId;
+    this.#post({ kind: "inspect", id, profile });
+    return new Promise((resolve) => this.#inspections.set(id, resolve));
+  }
+
   /** Closes the listeners and all connections, and waits for the thread to exit. */
   async close(): Promise<void> {
     this.#isClosing = true;
@@ -131,7 +178,16 @@ export class HttpThread {
         this.#onLoaded(worker);
         break;
       case "listening":
+        this.#utilization = new Utilization(message.statFile);
         this.#onListening();
+        break;
+      case "busy":
+        this.#options.onBusy?.();
+        break;
+      case "report":
+        this.history = message.history;
+        this.#inspections.get(message.id)?.(message.profiles);
+        this.#inspections.delete(message.id);
         break;
       case "metrics":
         void this.#respondWithMetrics(message.id, message.counts);

@@ -16,15 +16,18 @@ const fakeResponse = (bytesPerCheck: number) => ({
   },
 });
 
-test("reports its total so that ranges wait, and discards responses only far beyond the limit", () => {
-  const totals: number[] = [];
-  const unsent = new UnsentBytes({ ...options, report: (bytes) => totals.push(bytes) });
-  unsent.change(399);
-  assert.ok(unsent.hasCapacity);
+test("reports its bytes so that ranges wait, and discards responses only if all threads are far beyond the limit", () => {
+  let [own, others] = [0, 0];
+  const report = (bytes: number): number => (own = bytes) + others;
+  const unsent = new UnsentBytes({ bytesMax: 1000, stallBytesMin: 1, stallMs: 1, report });
+  unsent.change(3999);
+  assert.deepEqual([own, unsent.hasCapacity], [3999, true]);
   unsent.change(1);
+  assert.deepEqual([own, unsent.hasCapacity], [4000, false]);
+  unsent.change(-1);
+  assert.deepEqual([own, unsent.hasCapacity], [3999, true]);
+  others = 1;
   assert.ok(!unsent.hasCapacity);
-  unsent.change(-400);
-  assert.deepEqual(totals, [399, 400, 0]);
 });
 
 test("disconnects a stalled reader although another server checks its own clients in between", () => {

@@ -1,5 +1,5 @@
 /**
- * Accounts for the response data that is buffered for slow clients, across all connections. At the limit, the apply
+ * Accounts for the response data that is buffered for slow clients, across all threads. At the limit, the apply
  * thread makes large ranges wait. Above half of the limit, clients that read too slowly are disconnected, much as the
  * edge does for gRPC.
  */
@@ -18,8 +18,8 @@ interface UnsentBytesOptions {
   /** While more than half of `bytesMax` is buffered, each client must read this many bytes within `stallMs`. */
   readonly stallBytesMin: number;
   readonly stallMs: number;
-  /** Called with the total each time it changes. */
-  readonly report?: (bytes: number) => void;
+  /** Publishes this thread's bytes, and returns the total of all threads. */
+  readonly report?: (bytes: number) => number;
 }
 
 /**
@@ -37,7 +37,7 @@ export const unsentBytesDefaults: UnsentBytesOptions = {
 
 export class UnsentBytes {
   readonly #options: UnsentBytesOptions;
-  #total = 0;
+  #ownBytes = 0;
   /**
    * For each response, the start of its current stall window and the bytes sent since. Tracked only above half of the
    * limit.
@@ -49,24 +49,25 @@ export class UnsentBytes {
   }
 
   get total(): number {
-    return this.#total;
+    return this.#options.report?.(this.#ownBytes) ?? this.#ownBytes;
   }
 
   /** Whether another large response may be buffered. */
   get hasCapacity(): boolean {
-    return this.#total < overflowRatio * this.#options.bytesMax;
+    return this.total < overflowRatio * this.#options.bytesMax;
   }
 
   /** Adjusts the total by `bytes`, which is negative when data is released. */
   change(bytes: number): void {
-    this.#total += bytes;
-    this.#options.report?.(this.#total);
+    if (bytes === 0) return;
+    this.#ownBytes += bytes;
+    this.#options.report?.(this.#ownBytes);
   }
 
   /** Disconnects stalled clients if too much is buffered. Each pending response must be passed every few seconds. */
   check(responses: Iterable<PendingResponse>, nowMs: number): void {
     const { bytesMax, stallBytesMin, stallMs } = this.#options;
-    const isUnderPressure = this.#total > bytesMax / 2;
+    const isUnderPressure = this.total > bytesMax / 2;
     for (const response of responses) {
       const sent = response.pollSentBytes();
       const before = this.#stallWindows.get(response);

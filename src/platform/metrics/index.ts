@@ -13,7 +13,7 @@
  */
 export { bucketSets, definitions, type MetricDefinition } from "./definitions.js";
 export { GrpcSeries } from "./grpc-series.js";
-export { addProcessMetrics, openFilesMax, ProcessMetrics } from "./process-metrics.js";
+export { addProcessMetrics, addressSpaceBytesMax, openFilesMax, ProcessMetrics } from "./process-metrics.js";
 export { Histogram, mergeTexts, Metric, Registry, Value } from "./registry.js";
 
 import { Registry } from "./registry.js";

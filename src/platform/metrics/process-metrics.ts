@@ -41,6 +41,11 @@ export function openFilesMax(): number | undefined {
   return match[1] === "unlimited" ? Infinity : Number(match[1]);
 }
 
+/** Returns the soft limit on the address space, or Infinity if none is known. */
+export function addressSpaceBytesMax(): number {
+  return Number(/^Max address space\s+(\d+)/m.exec(tryReadFile("/proc/self/limits") ?? "")?.[1] ?? Infinity);
+}
+
 function countOpenFiles(): number | undefined {
   try {
     return readdirSync("/proc/self/fd").length;
@@ -71,8 +76,7 @@ export function addProcessMetrics(registry: Registry): void {
     });
   }
   const virtual = registry.gauge("process_virtual_memory_max_bytes");
-  const match = /^Max address space\s+(\S+)/m.exec(tryReadFile("/proc/self/limits") ?? "");
-  virtual.set(match && match[1] !== "unlimited" ? Number(match[1]) : 2 ** 64);
+  virtual.set(Math.min(addressSpaceBytesMax(), 2 ** 64));
 }
 
 /** Provides prom-client's process metrics as text for `mergeTexts`. Collection starts at construction. */

@@ -5,15 +5,8 @@ import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import { CallFlag, CallKind, MetadataTag } from "./call-batch.js";
-import {
-  bulkReplyBatch,
-  EdgeListenError,
-  edgeCounters,
-  gatewaySubmit,
-  replyBatch,
-  setGatewayMailbox,
-  startEdge,
-} from "./edge.js";
+import { bulkReplyBatch, EdgeListenError, edgeCounters, gatewaySubmit, replyBatch, startEdge } from "./edge.js";
+import { setGatewayMailbox } from "./gateway.js";
 import {
   echo,
   EdgeHarness,

@@ -185,8 +185,6 @@ interface Native {
   replyBatch(bytes: Uint8Array, length: number, isBulk: boolean): void;
   pendingReplyBytes(): number;
   gatewaySubmit(bytes: Uint8Array, length: number): void;
-  setGatewayUnsentBytes(bytes: number): void;
-  setGatewayMailbox(handle: number | null): void;
   edgeCounterCounts(): [number, number];
 }
 
@@ -327,12 +325,6 @@ export const pendingReplyBytes: () => number = native.pendingReplyBytes;
 
 /** Adds the JSON gateway's call records `bytes[0, length)` to the queue that `drain` reads. */
 export const gatewaySubmit: (bytes: Uint8Array, length: number) => void = native.gatewaySubmit;
-
-/** Reports the size of the responses that the HTTP thread holds for its clients, for `pendingReplyBytes`. */
-export const setGatewayUnsentBytes: (bytes: number) => void = native.setGatewayUnsentBytes;
-
-/** Sets the mailbox that receives replies to the JSON gateway's calls, one batch per message. Null unsets it. */
-export const setGatewayMailbox: (handle: number | null) => void = native.setGatewayMailbox;
 
 function toNativeAddress(address: EdgeAddress): { host: string; port: number; path: string | null } {
   return "path" in address ? { host: "", port: 0, path: address.path } : { ...address, path: null };

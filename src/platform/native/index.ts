@@ -45,8 +45,6 @@ export {
   gatewaySubmit,
   pendingReplyBytes,
   replyBatch,
-  setGatewayMailbox,
-  setGatewayUnsentBytes,
   startEdge,
   type ClientVersionCount,
   type EdgeAddress,
@@ -82,6 +80,14 @@ export {
 } from "./large-files.js";
 export { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
 export { collectGarbage, memoryLockOf, releaseHeap, releaseMemory, setV8Loading, type MemoryLock } from "./memory.js";
+export {
+  callIdsPerHttpThread,
+  gatewayClients,
+  httpThreadsMax,
+  setGatewayMailbox,
+  setGatewaySocket,
+  setGatewayUnsentBytes,
+} from "./gateway.js";
 export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";
 export { PeerSockets, type PeerSocket, type PeerSocketListener } from "./peer-sockets.js";
 export { RecordBuffer } from "./record-buffer.js";

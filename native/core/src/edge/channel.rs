@@ -7,7 +7,7 @@
 //! Invariant: each direction has at most one `DATA` record that has not been acknowledged.
 
 use super::batch::{REPLY_HEADER_BYTES, reply_kind, seal_reply};
-use super::shared::send_to_gateway;
+use super::gateway::send_to_thread;
 use std::io::{self, Read, Write};
 
 mod operation {
@@ -24,6 +24,8 @@ mod operation {
 
 /// The edge's end of a channel. Dropping it closes the channel.
 pub struct Channel {
+    /// The HTTP thread at the other end.
+    thread: usize,
     slot: u32,
     serial: u32,
     incoming: Vec<u8>,
@@ -33,8 +35,9 @@ pub struct Channel {
 }
 
 impl Channel {
-    pub fn open(slot: u32, serial: u32, is_metrics: bool) -> Channel {
+    pub fn open(thread: usize, slot: u32, serial: u32, is_metrics: bool) -> Channel {
         let channel = Channel {
+            thread,
             slot,
             serial,
             incoming: Vec::new(),
@@ -70,7 +73,7 @@ impl Channel {
         record.push(operation);
         record.extend_from_slice(data);
         seal_reply(&mut record, 0, self.slot, reply_kind::CHANNEL);
-        send_to_gateway(&record);
+        send_to_thread(self.thread, &record);
     }
 }
 

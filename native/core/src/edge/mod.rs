@@ -11,7 +11,7 @@
 //! 3. `http1/`: the HTTP/1.1 proxy.
 //! 4. `calls/`: the calls in flight, and the other state that all connections share.
 //! 5. `wire/`: HTTP/2 frames, HPACK and gRPC.
-//! 6. The interfaces to JavaScript (`batch.rs`, `channel.rs`, `counters.rs`, `shared.rs`) and to the network
+//! 6. The interfaces to JavaScript (`batch.rs`, `channel.rs`, `counters.rs`, `gateway.rs`, `shared.rs`) and to the network
 //!    (`socket.rs`, `tunnel.rs`), and the budget that HTTP/2 and HTTP/1.1 share (`large_requests.rs`).
 //!
 //! `shared.rs` holds the state that JavaScript threads access without the server's mutex.
@@ -26,6 +26,7 @@ mod batch;
 mod calls;
 mod channel;
 mod counters;
+mod gateway;
 mod http1;
 mod http2;
 mod large_requests;
@@ -41,11 +42,9 @@ pub use calls::call_table::MethodKind;
 pub use calls::context::Method;
 pub use calls::limits::Limits;
 pub use counters::{Counters, PER_METHOD, TOTALS, VersionCount};
+pub use gateway::{BALANCER, set_gateway_mailbox, set_gateway_unsent_bytes};
 pub use server::config::{ListenerConfig, ProbeConfig, Tls};
-pub use shared::{
-    gateway_submit, pending_reply_bytes, reply_batch, reply_to_call, set_gateway_mailbox,
-    set_gateway_unsent_bytes,
-};
+pub use shared::{gateway_submit, pending_reply_bytes, reply_batch, reply_to_call};
 pub use socket::{Address, ListenError, Listener};
 pub use wire::{frame, grpc, header_field, hpack};
 

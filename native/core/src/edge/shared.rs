@@ -3,8 +3,8 @@
 
 use super::batch::{GATEWAY_CALL_BIT, peek};
 use super::counters::Counters;
+use super::gateway::{pending_http_bytes, send_to_gateway};
 use crate::queue::byte_queue::ByteQueue;
-use crate::queue::mailbox::Mailbox;
 use mio::Waker;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -12,9 +12,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 /// Maximum size of the queue of calls for JavaScript. No connection is read while it is full.
 pub const CALLS_BYTES_MAX: usize = 8 << 20;
-
-/// Factor by which replies that wait for the HTTP thread are counted. Small keys and values grow that much as JSON.
-const JSON_GROWTH: u64 = 4;
 
 /// Limits on a batch of replies that its sender may write itself. Each reply may cost it a system call, and a busy
 /// sender has no time for that.
@@ -70,10 +67,6 @@ const RANGES: usize = 1;
 
 /// The running edge, which receives all replies other than the JSON gateway's.
 static CURRENT: RwLock<Option<Arc<Shared>>> = RwLock::new(None);
-/// The mailbox that receives replies to the JSON gateway's calls.
-static GATEWAY: RwLock<Option<Arc<Mailbox>>> = RwLock::new(None);
-/// Size of the responses that the HTTP thread holds for its clients.
-static GATEWAY_UNSENT_BYTES: AtomicU64 = AtomicU64::new(0);
 
 impl Shared {
     pub fn new(waker: Waker, counters: Arc<Counters>) -> Shared {
@@ -254,19 +247,6 @@ pub fn clear_current(shared: &Arc<Shared>) {
     }
 }
 
-/// Sets the mailbox for replies to the JSON gateway's calls. Each batch of records is sent as one message.
-pub fn set_gateway_mailbox(mailbox: Option<Arc<Mailbox>>) {
-    *GATEWAY.write().unwrap_or_else(PoisonError::into_inner) = mailbox;
-}
-
-/// Sends reply records to the HTTP thread, as one message.
-pub(super) fn send_to_gateway(records: &[u8]) {
-    let gateway = GATEWAY.read().unwrap_or_else(PoisonError::into_inner);
-    if let Some(mailbox) = gateway.as_ref() {
-        mailbox.send_always(records);
-    }
-}
-
 /// Adds the JSON gateway's call records to the edge's call queue, even if it is full. The gateway receives its requests
 /// through the edge, which reads no more of them in that case.
 pub fn gateway_submit(records: &[u8]) {
@@ -277,19 +257,11 @@ pub fn gateway_submit(records: &[u8]) {
     }
 }
 
-/// Sets the size of the responses that the HTTP thread holds for its clients.
-pub fn set_gateway_unsent_bytes(bytes: u64) {
-    GATEWAY_UNSENT_BYTES.store(bytes, Ordering::Relaxed);
-}
-
 /// Returns the number of reply bytes that have not yet been sent to gRPC clients or to HTTP clients, whichever is
 /// larger. They are not added up, because each side closes stalled connections by its own total. Any thread may call
 /// this.
 pub fn pending_reply_bytes() -> u64 {
-    let gateway = GATEWAY.read().unwrap_or_else(PoisonError::into_inner);
-    let queued = gateway.as_ref().map_or(0, |mailbox| mailbox.queued_bytes());
-    drop(gateway);
-    let http = JSON_GROWTH * queued as u64 + GATEWAY_UNSENT_BYTES.load(Ordering::Relaxed);
+    let http = pending_http_bytes();
     let current = CURRENT.read().unwrap_or_else(PoisonError::into_inner);
     current
         .as_ref()

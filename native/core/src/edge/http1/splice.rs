@@ -14,6 +14,7 @@
 use super::body::Body;
 use super::head::{self, Rejection};
 use super::response::Response;
+use crate::edge::gateway::{Assignment, BALANCER};
 use crate::edge::large_requests::{LargeRequests, Share};
 use crate::edge::socket::{ReadResult, Socket, read_some, write_some};
 use std::mem;
@@ -91,6 +92,8 @@ pub enum Side {
 /// A proxy between one HTTP/1.1 client and the HTTP server.
 pub struct Splice {
     server: Option<Socket>,
+    /// The HTTP thread that `server` leads to, if any thread could serve the last request. Otherwise it is thread 0.
+    assignment: Option<Assignment>,
     /// Whether `server` must not receive another request.
     is_server_single_use: bool,
     client_source: Source,
@@ -143,6 +146,7 @@ impl Splice {
             remote,
             is_relayed: false,
             server: None,
+            assignment: None,
             is_server_single_use: false,
             client_source: Source {
                 ready: true,
@@ -177,6 +181,11 @@ impl Splice {
     /// Returns whether every response was complete.
     pub fn is_response_complete(&self) -> bool {
         self.response.is_none()
+    }
+
+    /// Returns the HTTP thread that is to serve the waiting request, if the balancer has chosen one.
+    pub fn assignment(&self) -> Option<&Assignment> {
+        self.assignment.as_ref()
     }
 
     /// Supplies the connection to the HTTP server after `wants_server` returned true.
@@ -254,6 +263,7 @@ impl Splice {
             Stage::Head(_) if self.received.is_empty() => {
                 if self.seconds >= SERVER_IDLE_SECS {
                     self.server = None;
+                    self.assignment = None;
                 }
                 true
             }
@@ -494,6 +504,7 @@ impl Splice {
                 self.is_first = false;
                 let mut paths = options.long_running_paths.iter();
                 self.is_long_running = paths.any(|path| path.as_bytes() == request.path());
+                self.choose_thread(&request);
                 self.stage = Stage::HeadComplete(request);
                 true
             }
@@ -504,6 +515,19 @@ impl Splice {
                 true
             }
             Err(rejection) => self.reject(&rejection),
+        }
+    }
+
+    /// Chooses the HTTP thread for a request, and disconnects from any other. Long-running requests and WebSockets stay
+    /// on thread 0, because they would keep another thread from exiting.
+    fn choose_thread(&mut self, request: &head::Request) {
+        let thread = |splice: &Splice| splice.assignment().map_or(0, |assigned| assigned.thread);
+        let previous = thread(self);
+        let is_balanced = request.head.starts_with(b"POST /v3") && !self.is_long_running;
+        self.assignment = is_balanced.then(|| BALANCER.assign(self.assignment.take()));
+        if thread(self) != previous {
+            self.server = None;
+            self.to_server.clear();
         }
     }
 
@@ -571,6 +595,7 @@ impl Splice {
     /// Disconnects from the HTTP server, and closes the client connection once its buffered output has been written.
     fn finish(&mut self) {
         self.server = None;
+        self.assignment = None;
         self.share = None;
         self.to_server = Vec::new();
         self.received = Vec::new();

@@ -259,15 +259,23 @@ impl Server {
     /// Connects an HTTP/1.1 client to the HTTP server.
     fn connect(&mut self, slot: u32) {
         let listener = self.client(slot).listener;
+        let is_metrics = self.listener_configs[listener].is_metrics;
+        let assignment = match &self.client(slot).state {
+            // The further HTTP threads serve only the gateway, which a metrics listener must not expose.
+            ClientState::Http1(splice) if !is_metrics => splice.assignment(),
+            _ => None,
+        };
+        let (thread, socket) = assignment.map_or((0, None), |assigned| {
+            (assigned.thread, assigned.socket.clone())
+        });
         if self.is_http_server_up && !self.has_http_socket() {
             self.last_channel = self.last_channel.wrapping_add(1);
-            let is_metrics = self.listener_configs[listener].is_metrics;
-            let channel = Channel::open(slot, self.last_channel, is_metrics);
+            let channel = Channel::open(thread, slot, self.last_channel, is_metrics);
             return self.connected(slot, Socket::Channel(Box::new(channel)), false);
         }
-        let path = self.listener_configs[listener]
-            .http_path
+        let path = socket
             .as_deref()
+            .or(self.listener_configs[listener].http_path.as_deref())
             .expect("served by HTTP");
         let mut is_probe = false;
         let connected = UnixStream::connect(path).or_else(|error| {

@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn sends_slices_in_order_although_they_are_read_concurrently() {
         let (gateway, done) = (Mailbox::open(1 << 20), Mailbox::open(1 << 20));
-        set_gateway_mailbox(Some(gateway.clone()));
+        set_gateway_mailbox(0, Some(gateway.clone()));
         let response = Arc::new(RangeResponse::new(CALL, None, usize::MAX));
         let mut expected = Vec::new();
         for number in 0..50 {
@@ -329,7 +329,7 @@ mod tests {
             receive(&gateway, &mut replies);
         }
         receive(&gateway, &mut replies);
-        set_gateway_mailbox(None);
+        set_gateway_mailbox(0, None);
         let (mut found, mut kinds) = (Vec::new(), Vec::new());
         let mut rest = &replies[..];
         while !rest.is_empty() {
