@@ -7,7 +7,6 @@
  * - At most `callsMax` calls are in flight, not counting internal calls and the member's own.
  * - Each call is settled exactly once.
  */
-import { copyOf } from "../../platform/base/index.js";
 import { ErrStopped, ErrTooManyRequests, errorOf, type EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   CallFlag,
@@ -88,7 +87,8 @@ interface CallState {
   readonly counter: CallCounter | undefined;
   /** The parts received so far of an incomplete message. */
   parts: Uint8Array[];
-  message(bytes: Uint8Array, wantsWritable: boolean): void;
+  /** Unless `isOwned`, the buffer is valid only during the call. */
+  message(bytes: Uint8Array, wantsWritable: boolean, isOwned: boolean): void;
   end(error: EtcdError | undefined): void;
 }
 
@@ -159,7 +159,7 @@ export class CallClient {
     const reply = new Promise<Uint8Array>((resolve, reject) => (settle = { resolve, reject }));
     let response = emptyMessage;
     const id = this.#startCall(call, false, {
-      message: (bytes) => (response = copyOf(bytes)),
+      message: (bytes, _, isOwned) => (response = isOwned ? bytes : Buffer.from(bytes)),
       end: (error) => (error === undefined ? settle?.resolve(response) : settle?.reject(error)),
     });
     return { id, reply };
@@ -238,7 +238,7 @@ export class CallClient {
     const { method, clientStreams: receives = false } = call;
     const counter = isInternal ? undefined : this.#counter;
     if (isInternal) this.#internalCount++;
-    const about = { method, sinceMs: performance.now(), receives, isStream, isInternal, counter };
+    const sinceMs = performance.now();
     const load =
       this.#samplesLoad && !isInternal
         ? new GatewayLoad(method, call.message, (message) =>
@@ -246,7 +246,20 @@ export class CallClient {
           )
         : undefined;
     if (!receives) load?.requested(call.message);
-    this.#inFlight.set(id, { ...listener, ...about, audit, load, parts: [] });
+    // Spreading objects into this one would cost more than the rest of the call.
+    this.#inFlight.set(id, {
+      message: listener.message,
+      end: listener.end,
+      method,
+      sinceMs,
+      receives,
+      isStream,
+      isInternal,
+      counter,
+      audit,
+      load,
+      parts: [],
+    });
     counter?.started(method, isStream, versionOf(call));
     if (!receives) counter?.received(method, call.message.length);
     this.#append(id, CallKind.Call, load !== undefined && receives ? withOrigin(call) : call);
@@ -296,7 +309,7 @@ export class CallClient {
       state.counter?.sent(state.method, message.length);
       state.audit?.received(message, !state.isStream);
       state.load?.responded(message);
-      state.message(message, isStreamMessage && code === 1);
+      state.message(message, isStreamMessage && code === 1, kind === ReplyKind.LastPart);
     }
     if (isStreamMessage) return;
     const status = (kind === ReplyKind.MessageAndEnd ? GrpcCode.OK : code) as GrpcCode;
@@ -377,7 +390,7 @@ function cancelOf(method: number): Call {
 /** Buffers one part of a message or, if `isDropped`, discards the parts received so far. */
 function bufferPart(state: CallState, bytes: Uint8Array, isDropped: boolean): void {
   if (isDropped) state.parts = [];
-  else state.parts.push(copyOf(bytes));
+  else state.parts.push(Buffer.from(bytes));
 }
 
 /** The client's API version, if it sent one. */

@@ -6,8 +6,14 @@
  */
 import { type FieldDescriptor, type MessageDescriptor, WireReader, WireType } from "../../proto/index.js";
 
-/** Output is flushed in chunks of about this length, so that a response can exceed V8's maximum string length. */
-const chunkLengthMax = 1 << 22;
+/**
+ * Text is moved to the output buffer once it has this length. A base64 value of this length goes there directly, because
+ * joining it to the text would copy it once more.
+ */
+const textLengthMax = 1024;
+/** Expected ratio of the JSON's size to the message's. Base64 alone accounts for 4/3. */
+const growthUsual = 1.45;
+const noOutput = Buffer.alloc(0);
 
 /** Thrown for a message that is not encoded the way this server encodes it. */
 class EncodeJsonError extends Error {
@@ -22,21 +28,26 @@ export function encodeJson(descriptor: MessageDescriptor, message: Uint8Array, s
 }
 
 class JsonWriter {
-  readonly #message: Uint8Array;
+  readonly #message: Buffer;
   readonly #reader: WireReader;
   readonly #separator: string;
+  /** The JSON so far consists of `#chunks`, `#output[0, #length)` and `#text`. */
   readonly #chunks: Buffer[] = [];
+  #output: Buffer = noOutput;
+  #length = 0;
   #text = "";
 
   constructor(message: Uint8Array, separator: string) {
-    this.#message = message;
+    this.#message = Buffer.from(message.buffer, message.byteOffset, message.length);
     this.#reader = new WireReader(message, 0);
     this.#separator = separator;
   }
 
   finish(): Uint8Array {
+    if (this.#output === noOutput) return Buffer.from(this.#text);
     this.#flush();
-    return this.#chunks.length === 1 ? this.#chunks[0]! : Buffer.concat(this.#chunks);
+    const last = this.#output.subarray(0, this.#length);
+    return this.#chunks.length === 0 ? last : Buffer.concat([...this.#chunks, last]);
   }
 
   /** Writes the message that ends at `end`. */
@@ -56,7 +67,7 @@ class JsonWriter {
       else this.#beginField(descriptor, field, previous);
       this.#value(field, tag, end);
       previous = field;
-      if (this.#text.length > chunkLengthMax) this.#flush();
+      if (this.#text.length > textLengthMax) this.#flush();
     }
     this.#text += previous?.repeated ? "]}" : "}";
   }
@@ -88,7 +99,8 @@ class JsonWriter {
       const stop = reader.length(end);
       this.#text += this.#scalar(field, stop);
       while (reader.at < stop) this.#text += this.#separator + this.#scalar(field, stop);
-    } else this.#text += this.#scalar(field, end);
+    } else if (field.type === "bytes") this.#bytes(end);
+    else this.#text += this.#scalar(field, end);
   }
 
   /** Reads a scalar and returns its JSON text. */
@@ -97,10 +109,6 @@ class JsonWriter {
     switch (field.type) {
       case "bool":
         return String(reader.bool(end));
-      case "bytes": {
-        const stop = reader.span(end);
-        return `"${this.#base64(reader.spanStart, stop)}"`;
-      }
       case "string":
         return JSON.stringify(reader.string(end));
       case "enum": {
@@ -126,13 +134,28 @@ class JsonWriter {
     return `"${(BigInt(isUnsigned ? hi >>> 0 : hi | 0) << 32n) | BigInt(lo >>> 0)}"`;
   }
 
-  #base64(start: number, end: number): string {
-    const { buffer, byteOffset } = this.#message;
-    return Buffer.from(buffer, byteOffset + start, end - start).toString("base64");
+  #bytes(end: number): void {
+    const stop = this.#reader.span(end);
+    const base64 = this.#message.toString("base64", this.#reader.spanStart, stop);
+    this.#text += '"';
+    if (base64.length < textLengthMax) this.#text += base64;
+    else {
+      this.#flush(base64.length);
+      this.#length += this.#output.write(base64, this.#length, "latin1");
+    }
+    this.#text += '"';
   }
 
-  #flush(): void {
-    if (this.#text.length > 0 || this.#chunks.length === 0) this.#chunks.push(Buffer.from(this.#text));
+  /** Moves the text to the output buffer, and makes sure that `moreBytes` fit after it. */
+  #flush(moreBytes = 0): void {
+    // A UTF-16 code unit takes at most three bytes.
+    const bytes = 3 * this.#text.length + moreBytes;
+    if (this.#length + bytes > this.#output.length) {
+      if (this.#length > 0) this.#chunks.push(this.#output.subarray(0, this.#length));
+      this.#output = Buffer.allocUnsafe(bytes + Math.ceil(growthUsual * (this.#message.length - this.#reader.at)));
+      this.#length = 0;
+    }
+    this.#length += this.#output.write(this.#text, this.#length);
     this.#text = "";
   }
 }

@@ -153,3 +153,18 @@ test("rejects a fraction with megabytes of zeros, which a quadratic search would
   const body = Buffer.from(`{"limit":1.${"0".repeat(2 << 20)}1}`);
   assert.throws(() => decodeJson(RangeRequestDescriptor, body), /invalid value for int64 field limit/);
 });
+
+test("responses: encodes mixed sizes and multibyte text across the ends of its output buffers", () => {
+  const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
+  for (const largeBytes of [1, 765, 768, 5000]) {
+    const keys = Array.from({ length: 3000 }, (_, i) => Buffer.alloc(i % 97 === 0 ? largeBytes : 1 + (i % 3), i));
+    const message = encodeRangeResponse({ kvs: keys.map((key) => ({ key })) });
+    const kvs = keys.map((key) => ({ key: key.toString("base64") }));
+    assert.equal(text(encodeJson(RangeResponseDescriptor, message, ",")), JSON.stringify({ kvs }));
+  }
+  const errors = Array.from({ length: 100 }, (_, i) => "€😀\u0001".repeat(1 + i));
+  assert.equal(
+    text(encodeJson(StatusResponseDescriptor, encodeStatusResponse({ errors }), ",")),
+    JSON.stringify({ errors }),
+  );
+});

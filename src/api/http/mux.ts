@@ -67,7 +67,7 @@ export function decodePath(path: string): string | undefined {
 
 /** Returns the canonical path, without ".", ".." or empty segments. A trailing slash is preserved. */
 export function cleanPath(path: string): string {
-  if (path === "") return "/";
+  if (path.startsWith("/") && !path.includes("//") && !path.includes("/.")) return path;
   const kept: string[] = [];
   for (const segment of path.split("/")) {
     if (segment === "..") kept.pop();

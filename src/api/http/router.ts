@@ -65,7 +65,7 @@ export class Router implements HttpHandlers {
     const cors = this.#corsHeaders(request.header("origin"));
     if (request.method === "OPTIONS") return { status: 200, headers: cors, body: "" };
     const response = await this.#route(request, path, rewriteLegacyPath(decoded));
-    return response && { ...response, headers: [...cors, ...response.headers] };
+    return response && { status: response.status, body: response.body, headers: [...cors, ...response.headers] };
   }
 
   /**
