@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
+import { passwordThreadsMax } from "../../src/platform/native/index.js";
 import {
   base64,
   callAt,
@@ -16,7 +17,7 @@ import {
 
 test(
   "a slow hash blocks no other login, and the gateway cancels a login whose client has closed",
-  { timeout: hangMs },
+  { timeout: hangMs, skip: passwordThreadsMax() < 2 && "needs two cores" },
   async (t) => {
     const { path, remove } = await temporaryDir();
     const options = await optionsWithFixedIds(ourCommand(), path, [...longTimeoutFlags, "--bcrypt-cost=4"]);

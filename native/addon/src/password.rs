@@ -6,8 +6,15 @@ use napi::bindgen_prelude::{AsyncTask, Env, Error, Object, Result, Task, ToNapiV
 use napi_derive::napi;
 use std::sync::mpsc;
 
-/// A background hash gets a tenth of the CPU time of a competing thread, so it still ends within a client's timeout.
-const BACKGROUND_NICENESS: i32 = 10;
+/// A background hash gets half the CPU time of a competing thread. With less, it would end later on a saturated machine
+/// than if it had waited for the hash before it.
+const BACKGROUND_NICENESS: i32 = 3;
+
+/// See `password::threads_max`.
+#[napi]
+pub fn password_threads_max() -> u32 {
+    password::threads_max() as u32
+}
 
 /// Hashes a password with bcrypt. Blocks the calling thread for 50 to 100 ms at the default cost of 10.
 #[napi]
@@ -70,6 +77,7 @@ where
     let (deferred, promise) = env.create_deferred()?;
     let work = move || {
         priority::lower_priority(BACKGROUND_NICENESS);
+        priority::schedule_as_batch(0);
         let result = task.compute();
         deferred.resolve(move |_| result);
     };

@@ -1,6 +1,23 @@
 //! Password hashes in the format that etcd stores: bcrypt strings of version 2a.
 
+use crate::sys::cores;
 use bcrypt::{Version, hash_with_result, verify};
+
+/// More hashes could use up a limit on the number of threads, which snapshots and defragmentation also need.
+const THREADS_MAX: usize = 32;
+
+/// Returns the number of passwords that may be hashed at a time.
+pub fn threads_max() -> usize {
+    threads_for(cores::usable(), cores::quota())
+}
+
+/// A low priority does not help under a CPU quota: once hashes have used it up, the kernel pauses every thread. So one
+/// core of a quota is left to the rest of the member.
+fn threads_for(cores: usize, quota: Option<usize>) -> usize {
+    quota
+        .map_or(cores, |quota| cores.min(quota - 1))
+        .clamp(1, THREADS_MAX)
+}
 
 /// Hashes a password. An invalid cost is the only possible error, because bytes beyond the first 72 are ignored.
 pub fn hash(password: &[u8], cost: u32) -> Result<String, String> {
@@ -15,7 +32,19 @@ pub fn matches_hash(password: &[u8], hash: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{hash, matches_hash};
+    use super::{hash, matches_hash, threads_for};
+
+    #[test]
+    fn hashes_use_all_cores_but_not_all_of_a_quota() {
+        assert_eq!(
+            [1, 2, 16, 64].map(|cores| threads_for(cores, None)),
+            [1, 2, 16, 32]
+        );
+        assert_eq!(
+            [1, 2, 4, 32].map(|quota| threads_for(16, Some(quota))),
+            [1, 1, 3, 16]
+        );
+    }
 
     #[test]
     fn hash_matches_only_its_own_password() {

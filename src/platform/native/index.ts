@@ -88,7 +88,7 @@ export {
   setGatewaySocket,
   setGatewayUnsentBytes,
 } from "./gateway.js";
-export { verifyPassword, hashPassword, hashPasswordSync } from "./password.js";
+export { verifyPassword, hashPassword, hashPasswordSync, passwordThreadsMax } from "./password.js";
 export { PeerSockets, type PeerSocket, type PeerSocketListener } from "./peer-sockets.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {

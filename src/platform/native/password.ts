@@ -8,12 +8,16 @@ import { addon } from "./addon.js";
 
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
+  passwordThreadsMax(): number;
   hashPassword(password: Uint8Array, cost: number): Promise<string>;
   hashPasswordInBackground(password: Uint8Array, cost: number): Promise<string>;
   hashPasswordSync(password: Uint8Array, cost: number): string;
   verifyPassword(password: Uint8Array, hash: Uint8Array): Promise<boolean>;
   verifyPasswordInBackground(password: Uint8Array, hash: Uint8Array): Promise<boolean>;
 };
+
+/** Returns the number of passwords that may be hashed at a time. It follows `usableCores` and the CPU quota. */
+export const passwordThreadsMax: () => number = native.passwordThreadsMax;
 
 /** Hashes a password with a random salt. `cost` must be from 4 to 31. */
 export function hashPassword(password: Uint8Array, cost: number, isBackground = false): Promise<string> {

@@ -7,7 +7,7 @@ import { quotaBytesOf } from "../../apply/index.js";
 import { JobPool, SnapshotClient } from "../../jobs/index.js";
 import { removeDurably, SeededPrng, writeDurably } from "../../platform/base/index.js";
 import { registry } from "../../platform/metrics/index.js";
-import { collectGarbage, releaseMemory, replyBatch, usableCores } from "../../platform/native/index.js";
+import { collectGarbage, passwordThreadsMax, releaseMemory, replyBatch } from "../../platform/native/index.js";
 import { openTokens } from "../../state/auth/index.js";
 import { volumeSpaceAsync } from "../../storage/backend/index.js";
 import { Backups } from "../backup/backups.js";
@@ -42,7 +42,7 @@ export function startServer(dependencies: ServerDependencies): Promise<EtcdServe
     prng: new SeededPrng(Math.floor(Math.random() * 2 ** 53)),
     tokens,
     jobs,
-    passwordThreads: usableCores(),
+    passwordThreads: passwordThreadsMax(),
     registry,
     sendReplies: replyBatch,
     openStorage: (hooks) => openDataDir(dependencies, jobs, hooks),

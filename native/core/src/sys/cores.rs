@@ -49,6 +49,21 @@ fn choose(requested: &str, available: usize, memory_limit_bytes: u64) -> usize {
     }
 }
 
+/// Returns the control group's CPU quota in whole cores, at least 1, if it is lower than the CPU affinity.
+pub fn quota() -> Option<usize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("Cpus_allowed:"))?;
+    let digits = mask.chars().filter_map(|digit| digit.to_digit(16));
+    let allowed = digits.map(u32::count_ones).sum::<u32>() as usize;
+    // The mask can include CPUs that are offline.
+    // SAFETY: the argument is an integer.
+    let online = unsafe { libc::sysconf(libc::_SC_NPROCESSORS_ONLN) } as usize;
+    let available = available_parallelism().ok()?.get();
+    (available < allowed.min(online)).then_some(available)
+}
+
 fn cores_within(memory_limit_bytes: u64) -> usize {
     BASE_CORES.max((memory_limit_bytes / BYTES_PER_CORE) as usize)
 }
