@@ -67,6 +67,8 @@ export class LeaderTransfer {
   #shutdown: { ticks: number; readonly done: (error: EtcdError | null) => void } | null = null;
   #health: Pick<Leadership, "ailment" | "blockingFollowers"> = { ailment: null, blockingFollowers: [] };
   #stalledMs = 0;
+  /** Follows `#stalledMs` in limited steps, so that a pause of the process does not count as a long stall. */
+  #observedStallMs = 0;
   /** See `Candidate.wasAsked`. */
   readonly #asked = new Set<bigint>();
   /** See `Leadership.lastTriedAgo`. */
@@ -187,6 +189,7 @@ export class LeaderTransfer {
       move.done(new ErrTimeoutLeaderTransfer());
     }
     this.#stalledMs = stalledMs;
+    this.#observedStallMs = Math.min(stalledMs, this.#observedStallMs + this.#options.electionMs);
     if (this.#shutdown !== null) this.#shutdown.ticks--;
     this.#continueShutdown();
   }
@@ -252,7 +255,7 @@ export class LeaderTransfer {
       isDemoted: this.#isDemoted,
       isShuttingDown: false,
       isWalHung: this.isStalled(this.#stalledMs),
-      isWalHungForLong: this.#stalledMs > 10 * this.#options.electionMs,
+      isWalHungForLong: this.#observedStallMs > 10 * this.#options.electionMs,
       ailment: this.#health.ailment,
       blockingFollowers: this.#health.blockingFollowers,
       acceptedBidder: null,
