@@ -22,6 +22,8 @@ export class CheckpointSchedule {
   #proposedMs = -Infinity;
   /** Slots with a pending clear (a checkpoint of 0, which restores the full TTL), ordered by retry time. */
   readonly #clears = new ExpiryHeap();
+  /** Number of proposed clears that have not been applied, including retries, by slot. */
+  readonly #unappliedClears = new Map<number, number>();
 
   /** `intervalMs` is Infinity if checkpoints are disabled. */
   constructor(intervalMs: number) {
@@ -53,6 +55,20 @@ export class CheckpointSchedule {
     this.#proposedMs = now;
   }
 
+  /**
+   * Returns whether a clear may still be applied. No checkpoint may follow it until then, because the clear would seem to
+   * cover that checkpoint too. If a clear was lost, the lease keeps its full TTL until the next leader.
+   */
+  isClearing(slot: number): boolean {
+    return this.#unappliedClears.has(slot);
+  }
+
+  #countClears(slot: number, change: number): void {
+    const count = (this.#unappliedClears.get(slot) ?? 0) + change;
+    if (count > 0) this.#unappliedClears.set(slot, count);
+    else this.#unappliedClears.delete(slot);
+  }
+
   isInFlight(slot: number): boolean {
     return this.#inFlight.has(slot);
   }
@@ -60,7 +76,9 @@ export class CheckpointSchedule {
   /** Called when a checkpoint has been applied. A `remainingTtl` of 0 restores the full TTL. */
   applied(slot: number, remainingTtl: number): void {
     this.#inFlight.delete(slot);
-    if (remainingTtl <= 0) this.#clears.remove(slot);
+    if (remainingTtl > 0) return;
+    this.#clears.remove(slot);
+    this.#countClears(slot, -1);
   }
 
   /**
@@ -70,6 +88,7 @@ export class CheckpointSchedule {
   beginClear(slot: number, now: number): boolean {
     if (this.#clears.has(slot)) return false;
     this.#clears.set(slot, now + retryMs);
+    this.#countClears(slot, 1);
     return true;
   }
 
@@ -78,18 +97,22 @@ export class CheckpointSchedule {
    * it again.
    */
   takeLateClear(now: number): number {
-    return this.#clears.takeDue(now, now + retryMs);
+    const slot = this.#clears.takeDue(now, now + retryMs);
+    if (slot !== -1) this.#countClears(slot, 1);
+    return slot;
   }
 
   remove(slot: number): void {
     this.#due.remove(slot);
     this.#clears.remove(slot);
     this.#inFlight.delete(slot);
+    this.#unappliedClears.delete(slot);
   }
 
   clear(): void {
     this.#due.clear();
     this.#clears.clear();
     this.#inFlight.clear();
+    this.#unappliedClears.clear();
   }
 }

@@ -282,6 +282,20 @@ test("a renewal waits until an applied or in-flight checkpoint has been cleared"
   time.clock.takeLateClears(10, () => assert.fail());
 });
 
+test("no checkpoint is taken until a clear and its retry have been applied", () => {
+  const time = new ClockHarness(2000);
+  time.clock.promote(0);
+  time.clock.granted(1, 0, 100, 90);
+  time.clock.beginClear(1, 0);
+  time.now += 3000;
+  time.clock.takeLateClears(10, () => {});
+  for (const expected of [0, 0, 1]) {
+    assert.equal(checkpoints(time.clock).length, expected);
+    time.clock.checkpointed(1, 0, 0);
+    time.now += 2001;
+  }
+});
+
 test("a new leader uses the checkpointed TTL, even if the checkpoint is applied after promotion", () => {
   const time = new ClockHarness();
   time.clock.granted(1, 0, 100, 30);

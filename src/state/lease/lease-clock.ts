@@ -212,7 +212,7 @@ export class LeaseClock implements LeaseObserver {
       const slot = this.#checkpoints.takeDue(now);
       if (slot === -1) return;
       const remainingTtl = Math.ceil((this.#expiry[slot]! - now) / 1000);
-      if (remainingTtl <= 0 || remainingTtl >= this.#ttl[slot]!) continue;
+      if (remainingTtl <= 0 || remainingTtl >= this.#ttl[slot]! || this.#checkpoints.isClearing(slot)) continue;
       this.#checkpoints.proposed(slot, now);
       each(ids.low[slot]!, ids.high[slot]!, remainingTtl);
     }
