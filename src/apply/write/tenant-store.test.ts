@@ -9,7 +9,7 @@ import { Access } from "../../state/auth/index.js";
 import { GrpcCode } from "../../proto/errors/index.js";
 import { formatMember } from "../../state/membership/index.js";
 import { encodeRaftConfChange, PermissionType, type PrefixQuotaInit, type RequestOpInit } from "../../proto/index.js";
-import { Bucket, MemoryBackend } from "../../storage/backend/index.js";
+import { Bucket, MemoryBackend, tenantsKey } from "../../storage/backend/index.js";
 import { Harness } from "../harness.test-support.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
@@ -152,4 +152,14 @@ test("rejects invalid settings", async () => {
   for (const quota of [undefined, { keys: -1 }, { bytes: -1 }, { prefix: new Uint8Array(1025) }])
     assert.match(errorFor(quota), /invalid tenant setting/);
   assert.match(harness.changeTenants({ setting: { quota: {} }, remove: true }), /tenant setting not found/);
+});
+
+test("the stored settings do not depend on the order in which the members were loaded", async () => {
+  const storedAfter = async (...ids: bigint[]): Promise<unknown> => {
+    const harness = await Harness.open();
+    setQuota(harness, "a/", { keys: 1 });
+    for (const id of ids) addMember(harness, id);
+    return harness.backend.get(Bucket.Cluster, tenantsKey);
+  };
+  assert.deepEqual(await storedAfter(7n, 8n), await storedAfter(8n, 7n));
 });

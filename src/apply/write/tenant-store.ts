@@ -154,7 +154,9 @@ export class TenantStore {
   }
 
   #save(members: Members): void {
-    const stored = encodeTenantSettings({ ...this.state, members: [...members.keys()] });
+    // The map's order depends on when this member last loaded it.
+    const ids = [...members.keys()].sort((a, b) => (a < b ? -1 : 1));
+    const stored = encodeTenantSettings({ ...this.state, members: ids });
     this.#backend.put(Bucket.Cluster, tenantsKey, stored);
   }
 }
