@@ -275,3 +275,22 @@ test("a shutdown continues once any other member leads, but MoveLeader waits for
     assert.deepEqual(results, expected);
   }
 });
+
+test("a full leader hands over to voters that it reaches only through a relay", () => {
+  const harness = new Harness(3);
+  harness.subject.review({ ailment: { reason: "disk-full", hasWithdrawn: false }, blockingFollowers: [] });
+  assert.deepEqual(harness.transfers, [2n]);
+});
+
+test("a leader that a full follower blocks steps down only if the other voters may be a quorum", () => {
+  for (const [voters, steppedDown] of [
+    [3, 0],
+    [5, 1],
+  ] as const) {
+    const harness = new Harness(voters);
+    harness.active.set(2n, 0).set(5n, 0);
+    harness.followers = harness.followers.map((each) => ({ ...each, isActive: harness.active.has(each.id) }));
+    harness.subject.review({ ailment: null, blockingFollowers: [2n] });
+    assert.equal(harness.steppedDown, steppedDown);
+  }
+});

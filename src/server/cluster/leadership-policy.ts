@@ -5,6 +5,7 @@
  *   was demoted by a replacement   responsive                       steps down
  *   is shutting down               connected                        stays
  *   is blocked by a full quorum    the one with the most entries
+ *   is blocked by a full minority                                   steps down, if the rest may be a quorum
  *   has a hung WAL                 storing entries                  steps down, once all have had their chance
  *   is drained or sick             proven to work                   stays
  *   has a full disk                up to date, and not full         stays
@@ -65,7 +66,7 @@ export interface Leadership {
   readonly candidates: readonly Candidate[];
 }
 
-type Motive = "demoted" | "shutdown" | "wal-hung" | "ailment" | "priority";
+type Motive = "demoted" | "shutdown" | "blocked" | "wal-hung" | "ailment" | "priority";
 
 export type LeadershipDecision =
   | { readonly action: "stay" }
@@ -115,9 +116,13 @@ export function decideLeadership(seen: Leadership): LeadershipDecision {
  * Entries that full followers do not store hold up the alarm, deletes and compactions. Only a leader that lacks those
  * entries can discard them, and only a quorum that lacks them can elect one.
  */
-function forFullQuorum({ candidates, blockingFollowers }: Leadership): LeadershipDecision | null {
+function forFullQuorum(seen: Leadership): LeadershipDecision | null {
+  const { candidates, blockingFollowers } = seen;
   const full = candidates.filter(({ id }) => blockingFollowers.includes(id)).toSorted((a, b) => b.match - a.match);
-  return full.length >= quorumOf(candidates.length + 1) ? { action: "abdicate", to: full[0]!.id } : null;
+  if (full.length >= quorumOf(candidates.length + 1)) return { action: "abdicate", to: full[0]!.id };
+  // Full followers respond to heartbeats, so Raft does not notice that this leader has lost its quorum.
+  const others = candidates.filter((each) => !full.includes(each));
+  return full.length > 0 && mayHaveHiddenQuorum(others, seen) ? { action: "stepDown", motive: "blocked" } : null;
 }
 
 function forHungWal(seen: Leadership): LeadershipDecision | null {
@@ -141,18 +146,25 @@ function forAilment(seen: Leadership): LeadershipDecision | null {
   if (seen.lastTriedAgo < (reason === "slow-disk" ? pauses.slowDisk : pauses.ailment)) return null;
   const working = seen.candidates.filter(({ fitness }) => fitness === "healthy" || fitness === "slow");
   if (reason === "wal-stalled" && !canElectAlone(working, seen)) return null;
-  // Peers cannot finish starting while a full leader has no space for the entries with which they announce themselves.
-  if (reason === "disk-full" && working.length === 0)
-    return transfer(
-      "ailment",
-      seen.candidates.filter(({ fitness, isActive, match }) => fitness === "sick" && isActive && match >= seen.match),
-    );
+  if (reason === "disk-full" && working.length === 0) return transfer("ailment", unprovenSuccessors(seen));
   // Otherwise equally slow members would take turns.
   const acceptsSlow = reason === "drained" || reason === "disk-full" || hasWithdrawn;
   return transfer(
     "ailment",
     working.filter(({ fitness }) => acceptsSlow || fitness === "healthy"),
   );
+}
+
+/**
+ * Returns the up-to-date voters that cannot prove to a full leader that they work. Peers cannot finish starting while it
+ * has no space for the entries with which they announce themselves, and relays carry no health reports.
+ */
+function unprovenSuccessors({ candidates, match }: Leadership): Candidate[] {
+  const mayHaveSpace =
+    candidates.filter(({ fitness }) => fitness !== "unfit").length >= quorumOf(candidates.length + 1);
+  return candidates
+    .filter((each) => each.isActive && each.match >= match)
+    .filter(({ fitness, connectedSinceMs }) => fitness === "sick" || (mayHaveSpace && connectedSinceMs === null));
 }
 
 /**
