@@ -10,6 +10,7 @@
  * The loop is driven by its mailboxes and by `schedule`, so tests can run it without a thread.
  */
 import { copyOf } from "../platform/base/index.js";
+import { ErrDiverged } from "../proto/errors/index.js";
 import { InboxBuffer, inboxBytesUsual, mailboxPrefixBytes, type ReplyBatchWriter } from "../platform/native/index.js";
 import type { LeaseTable } from "../state/lease/index.js";
 import type { Backend } from "../storage/backend/index.js";
@@ -126,6 +127,12 @@ export class ApplyLoop {
   /** Runs an iteration now, unless one is already scheduled. Must be called from the top of the event loop. */
   runNow(): void {
     if (!this.#scheduled) this.#turn();
+  }
+
+  /** Called on a quarantined member, which never receives the entries for which calls are waiting. */
+  quarantined(): void {
+    this.#options.calls.rejectWaiting(ErrDiverged);
+    this.wake();
   }
 
   /** Called when the backend has flushed. Schedules a progress report to the main thread. */

@@ -309,6 +309,9 @@ export class ApplyThread {
         this.#dependencies.post({ type: "sizes", sizes });
         return false;
       }
+      case "quarantined":
+        this.#loop.quarantined();
+        return false;
       case "reusable":
         if (!this.#failed) this.#dependencies.post({ type: "reusable", space: this.#backend.reusableSpace?.() ?? [] });
         return false;

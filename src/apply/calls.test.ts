@@ -18,6 +18,7 @@ import {
   type RangeRequestInit,
   type RangeResponse,
 } from "../proto/index.js";
+import { ErrDiverged } from "../proto/errors/index.js";
 import { InternalCallWriter, InternalOp } from "./leases/internal-calls.js";
 import { callRecord, type Reply } from "../platform/native/batches.test-support.js";
 import {
@@ -425,5 +426,17 @@ test("waiting watch requests are limited in size, and end with their stream", as
   assert.deepEqual(
     errors.map(({ callId, text }) => [callId, text]),
     [[3, "etcdserver: too many requests"]],
+  );
+});
+
+test("a read that waits for an index can be rejected, and is then not served", async () => {
+  const harness = await Harness.open();
+  harness.accept(callRecord(1, rangeMethod, encodeRangeRequest(all)), { minAppliedIndex: 100 });
+  harness.calls.rejectWaiting(ErrDiverged);
+  assert.equal(harness.calls.pendingCalls, 0);
+  harness.calls.applied(100);
+  assert.deepEqual(
+    harness.finishReads().map(({ text }) => text),
+    [ErrDiverged.message],
   );
 });

@@ -279,6 +279,16 @@ export class Calls {
     if (released > 0) this.#ready.push(...this.#waiting.splice(0, released));
   }
 
+  /** Rejects the clients' calls that wait for an index. */
+  rejectWaiting(error: EtcdErrorClass): void {
+    for (const group of this.#waiting.splice(0)) {
+      this.#waitingBytes -= group.bytes.length;
+      for (this.#recordCounter.reset(group.bytes, group.bytes.length, 0); this.#recordCounter.next();)
+        this.#waitingCalls--;
+      this.#rejectRequests(this.#waiting, this.#waiting.length, group, error);
+    }
+  }
+
   /** Resets the work budget for a new iteration of the apply loop. */
   beginTurn(): void {
     this.#turnCalls = 0;
@@ -315,14 +325,18 @@ export class Calls {
     end: number,
   ): void {
     const isFull = this.#waitingBytes + end - from > waitingBytesMax || this.#waitingCalls >= waitingCallsMax;
-    if (!isFull) return this.#enqueue(queue, at, header, bytes, from, end);
+    if (isFull) this.#rejectRequests(queue, at, { header, bytes: bytes.subarray(0, end), from }, ErrTooManyRequests);
+    else this.#enqueue(queue, at, header, bytes, from, end);
+  }
+
+  #rejectRequests(queue: CallGroup[], at: number, { header, bytes, from }: CallGroup, error: EtcdErrorClass): void {
     const records = this.#records;
-    for (records.reset(bytes, end, from); records.next();) {
+    for (records.reset(bytes, bytes.length, from); records.next();) {
       const { kind, callId, recordStart, recordEnd } = records;
       const isRequest = kind === CallKind.Call || kind === CallKind.Message;
       // Only client requests can be rejected. The main thread's own queries (call ID 0) would never see the error.
       // Other records stay in the queue so that they do not overtake the calls they refer to.
-      if (isRequest && callId !== 0) this.#reject(callId);
+      if (isRequest && callId !== 0) this.#reject(callId, error);
       else this.#enqueue(queue, at++, header, bytes, recordStart, recordEnd);
     }
   }

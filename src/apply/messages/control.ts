@@ -326,6 +326,8 @@ export interface ProfileResponse {
 /** Messages from the main thread to `ApplyThread`. */
 export type ToApply =
   | { readonly type: "stop" }
+  /** See `ApplyLoop.quarantined`. */
+  | { readonly type: "quarantined" }
   /** Requests this thread's metrics in text format. The response is "metrics" with the same ID. */
   | { readonly type: "metrics"; readonly id: number }
   /** Requests HashKV up to a revision (0 for the current one). The response is "hashes". */

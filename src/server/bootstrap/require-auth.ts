@@ -38,15 +38,13 @@ export function readRootPassword(path: string): string {
  */
 export async function requireAuth({ core, passwords, clock }: EtcdServer, password: string): Promise<void> {
   const { requests } = core;
-  // A quarantined member never becomes ready and serves no keys, but must report its state.
-  await Promise.race([core.ready, core.diverged]);
-  if (core.isQuarantined) return;
-  await core.ready;
-  await core.capable;
-  if (requests.callers.isAuthOn) return;
+  // A quarantined member applies no entries and serves no keys, but must report its state.
+  const isDone = (): boolean => core.isQuarantined || requests.callers.isAuthOn;
+  await Promise.race([Promise.all([core.ready, core.capable]), core.quarantined]);
+  if (isDone()) return;
   const hashedPassword = Buffer.from(await passwords.hash(password)).toString("base64");
   const pause = (): Promise<void> => new Promise((resolve) => void clock.after(pollMs, resolve));
-  for (let proposedMs = -Infinity; !requests.callers.isAuthOn; await pause()) {
+  for (let proposedMs = -Infinity; !isDone(); await pause()) {
     if (clock.nowMs() - proposedMs < retryMs) continue;
     proposedMs = clock.nowMs();
     requests.enqueueInternal(RequestField.AuthUserAdd, encodeAuthUserAddRequest({ name: root, hashedPassword }));

@@ -203,6 +203,7 @@ export class EtcdServer {
     void this.#disk.poll();
     void this.history.saveIfChanged();
     this.divergence?.tick();
+    if (this.core.isQuarantined) this.#storage.apply.quarantined();
     this.containment?.tick();
     this.#ports.idleMemory?.tick();
   }

@@ -93,6 +93,8 @@ export class MemberCore implements RaftListener {
   #resolveDiverged = (): void => {};
   /** Resolves when `isDiverged` first becomes true. The member may then never become `ready`. */
   readonly diverged = new Promise<void>((resolve) => (this.#resolveDiverged = resolve));
+  #resolveQuarantined = (): void => {};
+  readonly quarantined = new Promise<void>((resolve) => (this.#resolveQuarantined = resolve));
 
   constructor(dependencies: MemberDependencies, state: MemberState) {
     const { config, identity, prng, startMs } = dependencies;
@@ -227,6 +229,7 @@ export class MemberCore implements RaftListener {
   /** Stops taking part in Raft for the rest of this run, so that the member's data is neither changed nor spread. */
   quarantine(): void {
     this.#isQuarantined = true;
+    this.#resolveQuarantined();
     this.#dependencies.network.setMembers([]);
     this.raft.node.stepDown();
     this.raft.pump();

@@ -19,6 +19,10 @@ import {
 } from "../../apply/index.js";
 import { copyOf, type EntryBatch } from "../../platform/base/index.js";
 import { InboxBuffer, mailboxPrefixBytes, type Mailbox } from "../../platform/native/index.js";
+import type { MemberClock } from "../member/clock.js";
+
+/** Time that the apply thread gets to make room for more of the held messages. */
+const refillMs = 2;
 
 export interface Mailboxes {
   readonly toApply: Pick<Mailbox, "send" | "sendParts" | "wake">;
@@ -46,12 +50,14 @@ export class ApplyChannel {
   readonly #toApply: Mailboxes["toApply"];
   readonly #toMain: Mailboxes["toMain"];
   readonly #hooks: ApplyChannelHooks;
+  readonly #clock: Pick<MemberClock, "after">;
   readonly #writer = new ApplyMessageWriter();
   readonly #inbox = new InboxBuffer();
   readonly #held: Uint8Array[] = [];
   #receiving = false;
 
-  constructor({ toApply, toMain }: Mailboxes, hooks: ApplyChannelHooks) {
+  constructor({ toApply, toMain }: Mailboxes, hooks: ApplyChannelHooks, clock: Pick<MemberClock, "after">) {
+    this.#clock = clock;
     this.#toApply = toApply;
     this.#toMain = toMain;
     this.#hooks = hooks;
@@ -79,8 +85,11 @@ export class ApplyChannel {
 
   /** Wakes the apply thread, and sends the held messages that fit into its mailbox now. */
   wake(): void {
+    const heldBefore = this.#held.length;
     this.#sendHeld();
     this.#toApply.wake();
+    // The apply thread is reading. At one mailbox per tick, the held messages could pile up faster than they leave.
+    if (this.blocked && this.#held.length < heldBefore) this.#clock.after(refillMs, () => this.wake());
   }
 
   /** See `Backend.setCommitLimit`. */

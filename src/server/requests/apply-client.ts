@@ -87,7 +87,7 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   #ready: ((ready: ApplyReady) => void) | null = null;
 
   private constructor(hooks: ApplyHooks, { worker, logger, clock }: ApplyClientOptions) {
-    super(worker, hooks);
+    super(worker, hooks, clock);
     this.#worker = worker;
     this.#hooks = hooks;
     this.#logger = logger;
@@ -227,6 +227,11 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
       this.#pendingSamples.push(resolve);
       this.#worker.postMessage({ type: "samples" });
     });
+  }
+
+  /** Fails the calls that wait for entries. It must be repeated, because it can overtake calls in the mailbox. */
+  quarantined(): void {
+    this.#worker.postMessage({ type: "quarantined" });
   }
 
   /** Starts a defragmentation that no call waits for. See `Defragmentations.runInternal`. */
