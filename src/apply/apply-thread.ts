@@ -71,6 +71,8 @@ interface ApplyDependencies {
   readonly pendingReplyBytes?: () => number;
   /** Returns the number of major page faults on this thread. */
   readonly majorPageFaults?: () => number;
+  /** Whether the member has cores that its request pipeline does not need. */
+  readonly hasSpareCores?: boolean;
   readonly crc32c: (crc: number, bytes: Uint8Array) => number;
   /** Runs a function after the other tasks queued on this thread. */
   readonly schedule: (run: () => void) => void;
@@ -236,6 +238,7 @@ export class ApplyThread {
       counts,
       warningApplyDurationMs,
       ...slices,
+      hasSpareCores: dependencies.hasSpareCores,
       pendingReplyBytes: dependencies.pendingReplyBytes,
       majorPageFaults: dependencies.majorPageFaults,
       after: dependencies.after,

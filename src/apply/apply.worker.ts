@@ -12,6 +12,7 @@ import {
   majorPageFaults,
   pendingReplyBytes,
   replyBatch,
+  usableCores,
 } from "../platform/native/index.js";
 import { nameThread, profileThread, sampleHeap, SeededPrng, threadTask, timerMsMax } from "../platform/base/index.js";
 import { createRebuildStarter } from "../jobs/index.js";
@@ -25,6 +26,9 @@ import type {
   ToApplyWorker,
 } from "./messages/control.js";
 import { PortLogger } from "./messages/port-logger.js";
+
+/** The edge, main, wal and apply threads. */
+const pipelineThreads = 4;
 
 nameThread("apply");
 setTimeout(endLoadingMode, loadingModeMs).unref();
@@ -55,6 +59,7 @@ async function start(init: ApplyInit): Promise<void> {
     replyInBulk: bulkReplyBatch,
     pendingReplyBytes,
     majorPageFaults,
+    hasSpareCores: usableCores() > pipelineThreads,
     crc32c,
     schedule: (run) => void setImmediate(run),
     sleep: (milliseconds) => new Promise((resolve) => void setTimeout(resolve, milliseconds)),

@@ -39,6 +39,7 @@ import { diskMsMin, Prefetcher, type PrefetcherOptions } from "./read/prefetcher
 import { LargeRangeReader } from "./read/large-range-reader.js";
 import { ReadCall, ReadMethod, type LongRead } from "./read/read-call.js";
 import { ReplyPressure, type ReplyPressureOptions } from "./read/reply-pressure.js";
+import { ShortRanges } from "./read/short-ranges.js";
 import { respondWithUsage } from "./read/usage.js";
 import type { HeaderWriter } from "./requests/response.js";
 import { encodeMemberList, encodeStatus, encodeTenantList, type StatusSources } from "./maintenance/status.js";
@@ -57,6 +58,8 @@ const slice: SliceLimits = { keys: 512, bytes: 256 << 10 };
 /** Maximum number of calls, and bytes of responses, in one iteration of the apply loop. */
 const turnCallsMax = 512;
 const turnBytesMax = 512 << 10;
+/** Bytes of responses after which a turn uses `ShortRanges`. Below that, waking a thread would only add latency. */
+const busyTurnBytes = 16 << 10;
 /** Smaller time slice for a read, enough for a few keys. Used while clients have too many unread replies. */
 const shortSlice: SliceLimits = { keys: 16, bytes: 64 << 10 };
 /**
@@ -139,6 +142,8 @@ export interface CallsOptions extends StatusSources, ReplyPressureOptions, Pick<
   readonly readSlice?: SliceLimits | undefined;
   /** Overrides the number of watch requests that are handled per turn. */
   readonly watchRequestsMax?: number;
+  /** Whether the member has cores that its request pipeline does not need. */
+  readonly hasSpareCores?: boolean | undefined;
   readonly clock: Clock;
   readonly warningApplyDurationMs: number;
   readonly logger: Logger;
@@ -177,6 +182,8 @@ interface ReadOutcome {
   readonly rejected: boolean;
 }
 
+const oneRange: ReadOutcome = { ranges: 1, rejected: false };
+
 export class Calls {
   readonly #options: CallsOptions;
   readonly #handlers: readonly Handler[];
@@ -201,6 +208,7 @@ export class Calls {
   readonly hashes: Hashes;
   readonly #streams: RangeStreams;
   readonly #largeRanges: LargeRangeReader;
+  readonly #shortRanges: ShortRanges | null;
   readonly prefetcher: Prefetcher;
   /** IDs of the calls that wait for a prefetch. */
   readonly #prefetching = new Set<number>();
@@ -232,6 +240,8 @@ export class Calls {
       onEnd: (read, length, rejected) => void this.#recordRead(read, { ranges: 1, rejected }, length, read.request),
     });
     this.prefetcher = new Prefetcher(options);
+    const hasThreads = options.hasSpareCores === true && options.backend.reads !== undefined;
+    this.#shortRanges = hasThreads ? new ShortRanges(options, this.prefetcher) : null;
     this.#leaseLists = new LeaseLists(options);
     this.#leaseKeyLists = new LeaseKeyLists(options);
     this.#leases = new LeaseResponder(options, this.#leaseLists, this.#leaseKeyLists);
@@ -297,7 +307,7 @@ export class Calls {
 
   /** Serves the calls whose required index is applied, then advances each kind of long read by one time slice. */
   work(): void {
-    if (this.hasWork) this.#pressure.poll();
+    if (this.hasWork || this.#shortRanges?.isActive === true) this.#pressure.poll();
     while (this.#ready.length > 0 && this.#hasTurnBudget) {
       const group = this.#ready[0]!;
       const before = group.from;
@@ -306,6 +316,7 @@ export class Calls {
       this.#waitingCalls -= this.#handledCount;
       if (group.from === group.bytes.length) this.#ready.shift();
     }
+    this.#shortRanges?.dispatch();
     this.#watchRequests.work();
     this.#stepLongRead();
     this.#stepStream();
@@ -510,6 +521,8 @@ export class Calls {
     const call = this.#shortRead;
     const { raftTerm, startMs } = header;
     const startedAt = this.#options.clock.now();
+    if (method === ReadMethod.Range && this.#passOn(callId, bytes, start, end))
+      return void this.#recordRead({ method, startedAt, startMs }, oneRange, null, bytes, start, end);
     if (!call.start(method, callId, bytes, start, end, this.#options.authorizer)) {
       const isLargeRange = this.#largeRanges.shouldHandle(call.estimatedFullRecords);
       if (isLargeRange || !call.step(this.#pressure.isActive ? shortSlice : this.#readSlice)) {
@@ -528,6 +541,14 @@ export class Calls {
     const milliseconds = this.#recordRead({ method, startedAt, startMs }, call, null, bytes, start, end);
     if (milliseconds > diskMsMin && this.prefetcher.detectPageFault())
       this.#turnCalls += Math.ceil(milliseconds * callsPerDiskMs);
+  }
+
+  /** Returns true if another thread will respond to the Range in `bytes[start, end)`. */
+  #passOn(callId: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const { authorizer, replies } = this.#options;
+    if (this.#shortRanges === null || replies.length < busyTurnBytes || this.#pressure.isActive) return false;
+    this.#range.read(bytes, start, end);
+    return authorizer.checkRead(this.#range) === null && this.#shortRanges.add(callId, this.#range);
   }
 
   #limitOf(request: Uint8Array): number {

@@ -84,6 +84,7 @@ export interface HarnessOptions {
   readonly majorPageFaults?: () => number;
   readonly responseBytesMax?: number;
   readonly writeSlice?: SliceLimits;
+  readonly hasSpareCores?: boolean;
   readonly readSlice?: SliceLimits;
   /** Returns the bytes of replies that clients have not read yet. */
   readonly pendingReplyBytes?: () => number;
@@ -236,6 +237,7 @@ export class Harness {
         reportProgress: () => {},
         logger: silentLogger,
       }),
+      hasSpareCores: options.hasSpareCores,
       readSlice: options.readSlice,
       streamMessageBytes: options.streamMessageBytes,
       pendingReplyBytes: options.pendingReplyBytes,

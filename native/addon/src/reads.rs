@@ -4,7 +4,7 @@
 use crate::bbolt::BboltTree;
 use etcd_core::lmdb::reads::{
     self, FramedBuffer, FramingRead, HashKvRead, HashRules, KeptRevisionSet, RangeResponse,
-    RecordRefs, Slice, SortOrder, Summaries, Verification,
+    RecordRefs, ShortRanges, Slice, SortOrder, Summaries, Verification,
 };
 use etcd_core::lmdb::{self, Records};
 use etcd_core::queue::mailbox::Mailbox;
@@ -155,6 +155,24 @@ impl RecordSnapshot {
             return Err(Error::from_reason("record view was released"));
         };
         Ok(BboltTree::new(records, first_page))
+    }
+
+    /// Starts responding to short ranges on another thread. Completion is reported to `mailbox`, tagged with `number`.
+    #[napi]
+    pub fn respond(
+        &self,
+        calls: &[u32],
+        table: &[u32],
+        bytes: &[u8],
+        number: u32,
+        mailbox: u32,
+    ) -> Result<()> {
+        let ranges = ShortRanges {
+            calls: calls.to_vec(),
+            refs: record_refs(self, table, bytes),
+        };
+        reads::submit_short(ranges, number, find_mailbox(mailbox)?);
+        Ok(())
     }
 
     /// Starts computing the HashKV CRC-32C on the reader threads, and empties `kept`. The result is reported to

@@ -1,5 +1,5 @@
 /**
- * Compares large ranges that native threads read from the LMDB file with the same ranges from an in-memory store, which
+ * Compares ranges that native threads read from the LMDB file with the same ranges from an in-memory store, which
  * the apply thread reads itself.
  */
 import assert from "node:assert/strict";
@@ -18,6 +18,7 @@ import {
   ReplyKind,
   setGatewayMailbox,
 } from "../../platform/native/index.js";
+import { ErrPermissionDenied } from "../../proto/errors/index.js";
 import {
   decodeRangeResponse,
   decodeRangeStreamResponse,
@@ -146,6 +147,11 @@ async function openPair(t: TestContext, compresses = false, options: HarnessOpti
   });
   const [caller, memoryCaller] = [new Caller(lmdb, mailbox), new Caller(memory, mailbox)];
   return { dbPath, lmdb, memory, caller, memoryCaller, both: [lmdb, memory] };
+}
+
+/** Adds enough bytes to the turn's responses that short ranges go to native threads. */
+function makeTurnBusy({ replies }: Harness): void {
+  replies.message(0, ReplyKind.Message, new Uint8Array(16 << 10));
 }
 
 const putOp = (value: PutRequestInit): RequestOpInit => ({ request: { case: "requestPut", value } });
@@ -313,28 +319,30 @@ test("stops reading a large range when the client cancels", async (t) => {
   assert.equal(decodeRangeResponse(next as Uint8Array).kvs.length, 10_000);
 });
 
-test("a corrupt record causes the usual fatal error", async (t) => {
-  const { dbPath, lmdb, caller } = await openPair(t);
-  for (let i = 0; i < 500; i++)
-    lmdb.applyAsFollower({ put: { key: keyOf(i), value: Buffer.from(`value ${i} of a record`) } });
-  await lmdb.backend.flush();
-  const bytes = readFileSync(dbPath);
-  const fd = openSync(dbPath, "r+");
-  for (let at = bytes.indexOf("value 77 "); at !== -1; at = bytes.indexOf("value 77 ", at + 1)) {
-    writeSync(fd, Buffer.from("value 78 "), 0, 9, at);
-  }
-  closeSync(fd);
-  caller.send(all);
-  while (lmdb.failures.length === 0) {
-    lmdb.calls.beginTurn();
-    lmdb.calls.work();
-    await turn();
-  }
-  const [failure] = lmdb.failures;
-  assert.ok(failure instanceof StoreCorruptError);
-  // The first key was created at revision 2.
-  assert.match(failure.message, /^backend: revision 79\.0 of the bucket "key" fails its checksum/);
-});
+for (const request of [all, { key: keyOf(77) }])
+  test(`a corrupt record in a ${request === all ? "list" : "get"} causes the usual fatal error`, async (t) => {
+    const { dbPath, lmdb, caller } = await openPair(t, false, { hasSpareCores: true });
+    for (let i = 0; i < 500; i++)
+      lmdb.applyAsFollower({ put: { key: keyOf(i), value: Buffer.from(`value ${i} of a record`) } });
+    await lmdb.backend.flush();
+    const bytes = readFileSync(dbPath);
+    const fd = openSync(dbPath, "r+");
+    for (let at = bytes.indexOf("value 77 "); at !== -1; at = bytes.indexOf("value 77 ", at + 1)) {
+      writeSync(fd, Buffer.from("value 78 "), 0, 9, at);
+    }
+    closeSync(fd);
+    makeTurnBusy(lmdb);
+    caller.send(request);
+    while (lmdb.failures.length === 0) {
+      lmdb.calls.beginTurn();
+      lmdb.calls.work();
+      await turn();
+    }
+    const [failure] = lmdb.failures;
+    assert.ok(failure instanceof StoreCorruptError);
+    // The first key was created at revision 2.
+    assert.match(failure.message, /^backend: revision 79\.0 of the bucket "key" fails its checksum/);
+  });
 
 for (const [kind, request, method] of [
   ["ranges", all, rangeMethod],
@@ -358,3 +366,67 @@ for (const [kind, request, method] of [
     while (lmdb.calls.pendingCalls > 0) await caller.turn();
   });
 }
+
+function randomShortRange(prng: SeededPrng, keys: number, current: number): RangeRequestInit {
+  const from = prng.below(keys);
+  const options: RangeRequestInit[] = [
+    { revision: current - prng.below(50) },
+    { limit: prng.below(12) - 1 },
+    { sortOrder: prng.below(3), sortTarget: prng.below(5) },
+    { minModRevision: prng.below(current) },
+    { keysOnly: true },
+    { countOnly: true },
+  ];
+  const end = prng.below(2) === 0 ? {} : { rangeEnd: keyOf(from + prng.below(15) - 1) };
+  return { key: keyOf(from), ...end, ...options[prng.below(12)] };
+}
+
+for (const compresses of [false, true]) {
+  test(`a busy turn passes short ranges to native threads, records ${compresses ? "compressed" : "plain"}`, async (t) => {
+    const pair = await openPair(t, compresses, { hasSpareCores: true });
+    const { lmdb, memory, caller } = pair;
+    const respond = t.mock.method(lmdb.backend.reads!, "respond");
+    const prng = new SeededPrng(seed);
+    const keys = 300;
+    for (let round = 0; round < 10; round++) {
+      for (let i = 0; i < 200; i++) change(pair, prng, keys);
+      await lmdb.backend.flush();
+      for (let i = 0; i < 30; i++) change(pair, prng, keys);
+      const expected = new Map<number, Uint8Array>();
+      for (let i = 0; i < 200; i++) {
+        const request = randomShortRange(prng, keys, memory.store.currentRevision);
+        expected.set(caller.send(request), memory.range(request).message);
+      }
+      while (expected.size > 0) {
+        for (const { callId, message } of await caller.turn()) {
+          assert.deepEqual(message, expected.get(callId));
+          expected.delete(callId);
+        }
+      }
+    }
+    const passedOn = respond.mock.calls.reduce((sum, call) => sum + call.arguments[0].length, 0);
+    assert.ok(passedOn > 500 && passedOn > 10 * respond.mock.callCount(), `${passedOn} ranges`);
+    assert.equal(lmdb.applier.counts.ranges, memory.applier.counts.ranges);
+  });
+}
+
+test("the apply thread serves a get itself when it is idle, or in a long write, or the others are behind", async (t) => {
+  const { lmdb, caller } = await openPair(t, false, { hasSpareCores: true, writeSlice: { keys: 1, bytes: 1 } });
+  const key = keyOf(1);
+  lmdb.applyAsFollower({ put: { key, value: Buffer.alloc(200_000) } });
+  await lmdb.backend.flush();
+  const isServedAtOnce = (isBusy = true): boolean => {
+    if (isBusy) makeTurnBusy(lmdb);
+    const callId = caller.send({ key });
+    return lmdb.takeReplies().some((reply) => reply.callId === callId);
+  };
+  assert.ok(isServedAtOnce(false));
+  lmdb.betweenSlices = () => assert.ok(lmdb.store.changeCount === 0 || isServedAtOnce());
+  lmdb.applyAsFollower({ txn: { success: [putOp({ key: keyOf(2) }), putOp({ key: keyOf(3) })] } });
+  t.mock.method(lmdb.authorizer, "checkRead", () => ErrPermissionDenied, { times: 2 });
+  assert.ok(isServedAtOnce(), "a denied get");
+  let pending = 0;
+  while (pending < 200 && !isServedAtOnce()) pending++;
+  assert.equal(pending, 84, "16 MiB");
+  while (pending > 0) pending -= (await caller.turn()).length;
+});

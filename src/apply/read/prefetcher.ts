@@ -67,8 +67,13 @@ export class Prefetcher {
     const before = this.#majorPageFaults;
     this.#majorPageFaults = this.#options.majorPageFaults?.() ?? 0;
     if (this.#majorPageFaults === before) return false;
-    this.#hits = 0;
+    this.turnOn();
     return true;
+  }
+
+  /** Called when a read has waited for the disk. */
+  turnOn(): void {
+    this.#hits = 0;
   }
 
   /**

@@ -43,9 +43,15 @@ export class SliceRefs implements RangeSink {
     this.#options = options;
   }
 
+  /** Pins the current state of the file. Returns the lowest main revision that it may lack. */
+  pin(): number {
+    this.#pin = this.#options.backend.pinRecords!();
+    return this.#pin?.endMain ?? 0;
+  }
+
   /** Adds the scan's next records to `records`. Returns true when the scan is done. */
   collect(scan: RangeScan): boolean {
-    this.#pin = this.#options.backend.pinRecords!();
+    this.pin();
     return scan.next(this, scan.isCounting ? countSlice : slice);
   }
 

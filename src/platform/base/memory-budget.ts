@@ -56,6 +56,7 @@ export const fullBufferMib = {
   rebuildPool: 64,
   // Responses that clients have not read. Several of these limits count the same responses.
   pendingReplies: 256,
+  shortRangeResponses: 16,
   untrackedWatchResponses: 256,
   watchResponses: 128,
   catchUpResponses: 32,

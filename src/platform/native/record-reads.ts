@@ -47,6 +47,8 @@ export interface RecordSnapshot {
   bboltTree(firstPage: number | null): BboltTree;
   /** Releases the snapshot. Reads that are already in flight continue. */
   release(): void;
+  /** See `RecordReads.respond`. */
+  respond(calls: Uint32Array, table: Uint32Array, bytes: Uint8Array, number: number, mailbox: number): void;
   /** See `RecordReads.hash`. */
   hash(bounds: HashBounds, kept: KeptRevisions, number: number, mailbox: number): void;
 }
@@ -215,7 +217,8 @@ export class RecordList {
       larger.set(this.#bytes.subarray(0, from));
       this.#bytes = larger;
     }
-    this.#bytes.set(bytes.subarray(start, end), from);
+    if (mark === recordMark) this.#bytes.set(bytes.subarray(start, end), from);
+    else for (let i = start, at = from; i < end; i++) this.#bytes[at++] = bytes[i]!;
     this.#add(end - start, mark, 0);
   }
 
@@ -286,6 +289,20 @@ export class RecordReads {
   ): void {
     const mailbox = this.#openMailbox().handle;
     framed.read(state, table, bytes, bytesMax, this.#registerCallback(onRead), mailbox);
+  }
+
+  /**
+   * Sends a whole response to each of `calls`. For each, the list has fields, records, and fields again. The result is
+   * the number of major page faults.
+   */
+  respond(
+    calls: Uint32Array,
+    state: RecordSnapshot,
+    { table, bytes }: RecordList,
+    onRead: (report: ReadReport) => void,
+  ): void {
+    const mailbox = this.#openMailbox().handle;
+    state.respond(calls, table, bytes, this.#registerCallback(onRead), mailbox);
   }
 
   /** Prefetches the pages of a put's record into the page cache. The result is 1 if any of them was not cached. */

@@ -57,3 +57,4 @@ export { KeyValueReader } from "./key-value.js";
 export { RangeScan } from "./range-scan.js";
 export { readRevisions } from "./restore.js";
 export { MvccStore, tombstoneBytesOf } from "./store.js";
+export type { ShortScan } from "./short-scan.js";

@@ -30,6 +30,7 @@ import { imageOf } from "./key-index-image.js";
 import { cursorEnd, cursorItem, cursorMore, KeyIndex, KeyIndexCursor } from "./key-index.js";
 import { keyValueOverheadMax, writeKeyOnly, writeRevisions, writeValueAndLease } from "./key-value.js";
 import { RangeScan } from "./range-scan.js";
+import { ShortScan } from "./short-scan.js";
 import { listChildren, type ChildrenPage, type KeyInterval } from "./prefix-children.js";
 import { readRevisions, restoreFrom, restoreIndex } from "./restore.js";
 
@@ -458,6 +459,10 @@ export class MvccStore implements Revisions {
   /** Creates a range scan. It can be reused for many ranges. */
   newRangeScan(): RangeScan {
     return new RangeScan(this, this.#index, this.#backend);
+  }
+
+  newShortScan(): ShortScan {
+    return new ShortScan(this.#index);
   }
 
   /**

@@ -9,6 +9,7 @@
 //! the main and sub revision of a corrupt or missing record (both 0 on success).
 //!
 //! Prefetches of single records have their own pool, because they block on the disk and a client is waiting for each.
+//! So do batches of short ranges, which must neither wait behind long reads nor run at their priority.
 //! Background reads have one thread, which never runs at normal priority.
 
 mod hash;
@@ -16,6 +17,7 @@ mod prefetch;
 mod range_stream;
 mod record_refs;
 mod response;
+mod short_ranges;
 mod sort;
 mod verify;
 
@@ -24,6 +26,7 @@ pub use prefetch::major_page_faults;
 pub use range_stream::{FramedBuffer, FramingRead};
 pub use record_refs::RecordRefs;
 pub use response::{RangeResponse, Slice};
+pub use short_ranges::ShortRanges;
 pub use sort::SortOrder;
 pub use verify::{Summaries, Verification};
 
@@ -102,6 +105,7 @@ static READERS: ThreadPool = ThreadPool::new("read", thread_count, Priority::Low
 static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_count, Priority::Batch);
 static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, Priority::Normal);
+static SHORT_READERS: ThreadPool = ThreadPool::new("read-short", thread_count, Priority::Normal);
 static BACKGROUND: ThreadPool = ThreadPool::new("read-background", || 1, Priority::Background);
 
 /// Queues a read. On completion, `completions` receives `number` and the result.
@@ -123,6 +127,11 @@ fn is_promoted() -> bool {
 /// Queues a read for a compaction or a periodic check. Completion is reported as for `submit`.
 pub fn submit_background(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
     BACKGROUND.submit(Task::new(read, number, completions));
+}
+
+/// Queues a batch of short ranges. Completion is reported as for `submit`.
+pub fn submit_short(ranges: ShortRanges, number: u32, completions: Arc<Mailbox>) {
+    SHORT_READERS.submit(Task::new(Box::new(ranges), number, completions));
 }
 
 /// Queues a prefetch. Completion is reported as for `submit`.
