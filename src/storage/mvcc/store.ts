@@ -282,7 +282,7 @@ export class MvccStore implements Revisions {
   /** Deletes a single key, if it exists, without using a cursor. */
   deleteKey(bytes: Uint8Array, start: number, end: number): void {
     assert(this.#inTxn, "mvcc: delete outside a write transaction");
-    if (this.findKey(bytes, start, end, this.visibleRevision)) this.#deleteKey(bytes, start, end);
+    this.#deleteKey(bytes, start, end);
   }
 
   /**
@@ -301,7 +301,8 @@ export class MvccStore implements Revisions {
     while (deleted < keysMax) {
       const state = cursor.next(visitMax);
       if (state === cursorItem) {
-        this.#deleteKey(cursor.keyBytes, cursor.keyStart, cursor.keyEnd);
+        const existed = this.#deleteKey(cursor.keyBytes, cursor.keyStart, cursor.keyEnd);
+        assert(existed, "mvcc: key to delete does not exist");
         deleted++;
       } else if (state === cursorMore) return deleted;
       else return deleted > 0 ? deleted : -1;
@@ -309,20 +310,21 @@ export class MvccStore implements Revisions {
     return deleted;
   }
 
-  #deleteKey(bytes: Uint8Array, start: number, end: number): void {
+  /** Returns false, and changes nothing, if the key does not exist. */
+  #deleteKey(bytes: Uint8Array, start: number, end: number): boolean {
     const backend = this.#backend;
     const revision = this.#changes.revision;
     const sub = this.#changes.count;
+    if (!this.#index.tombstone(bytes, start, end, revision, sub)) return false;
     const at = backend.beginRecord(revision, sub, true, end - start + keyValueOverheadMax);
     const recordEnd = writeKeyOnly(backend.recordBlock, at, bytes, start, end);
     this.recordListener?.(backend.recordBlock.subarray(at, recordEnd), revision, true);
     backend.endRecord(recordEnd);
-    const deleted = this.#index.tombstone(bytes, start, end, revision, sub);
-    assert(deleted, "mvcc: key to delete does not exist");
     this.#options.keyLeases?.keyDeleted(bytes, start, end);
     this.valueListener?.valueChanged(bytes, start, end, this.#index.replacedBytes, -1);
     this.writeListener?.keyWritten(bytes, start, end, -1, revision);
     this.#changed(true);
+    return true;
   }
 
   #changed(isDelete: boolean): void {
