@@ -114,16 +114,20 @@ test("the main thread learns of each lease before its grant is acknowledged, als
 test("the main thread learns of a lease before a watcher sees a key with it, also within a batch", async (t) => {
   const [key, value] = [Buffer.from("key"), Buffer.alloc(50_000)];
   const watch = methods.indexOf("/etcdserverpb.Watch/Watch");
-  const streams = Array.from({ length: 40 }, (_, i) => [
+  // Each stream gets other events next to the large one, so that the responses cannot share their bytes.
+  const others = Array.from({ length: 40 }, (_, i) => Buffer.from([...key, i]));
+  const streams = others.map((rangeEnd, i) => [
     callRecord(100 + i, watch, new Uint8Array(0)),
     callRecord(
       100 + i,
       watch,
-      encodeWatchRequest({ requestUnion: { case: "createRequest", value: { key } } }),
+      encodeWatchRequest({ requestUnion: { case: "createRequest", value: { key, rangeEnd } } }),
       CallKind.Message,
     ),
   ]);
-  const put = encodeInternalRaftRequest({ header: { ID: 2n }, put: { key, value, lease: 1n } });
+  const puts = [{ key, value, lease: 1n }, ...others.map((other) => ({ key: other }))];
+  const success = puts.map((each) => ({ request: { case: "requestPut" as const, value: each } }));
+  const put = encodeInternalRaftRequest({ header: { ID: 2n }, txn: { success } });
   const withEvents = (await run(t, [grant(1), put], streams.flat())).filter(({ bytes }) => bytes > value.length);
   assert.ok(withEvents.length > 1, "the events were sent in parts");
   assert.equal(withEvents[0]!.reported, 1);
