@@ -749,5 +749,7 @@ test("a caller that impersonates a member can neither fetch the database nor rep
     );
     assert.equal(response, null, peerURLs.join());
   }
-  assert.deepEqual(new Set(a.requests.map(({ topic }) => topic)), new Set(["members"]));
+  // A download also probes the peer with requests for its version.
+  const topics = a.requests.map(({ topic }) => topic).filter((topic) => topic !== "version");
+  assert.deepEqual(new Set(topics), new Set(["members"]));
 });
