@@ -25,6 +25,7 @@ import { auditRules } from "./audit-rules.js";
 import { debugVars } from "./debug-vars.js";
 import { clientDescriptorsMax } from "./descriptors.js";
 import { EdgeSocket } from "./edge-socket.js";
+import { edgeThreads } from "./edge-threads.js";
 import { GrpcMetrics } from "./grpc/metrics.js";
 import { Dispatcher } from "./grpc/dispatcher.js";
 import { methodKind, servedMethods } from "./grpc/methods.js";
@@ -181,7 +182,7 @@ class ClientApi implements Api {
         })),
         receiveBytesMax: this.#messageBytesMax,
         maxConcurrentStreams: config.maxConcurrentStreams,
-        descriptorsMax: descriptors - this.#gatewayThreadsMax * descriptorsPerGatewayThread,
+        ...edgeThreads(descriptors - this.#gatewayThreadsMax * descriptorsPerGatewayThread),
         bufferShare: memoryBudget().bufferShare,
         // A login can wait long for its hash, which is skipped if the client has closed its connection.
         longPollHttpPaths: servedMethods.flatMap(({ path, isEndless, owner }) =>

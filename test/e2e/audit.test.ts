@@ -22,8 +22,11 @@ import {
   until,
   type JsonObject,
   type TemporaryDir,
+  useManyCores,
 } from "../support/index.js";
 import { waitForLine, type AuditLine } from "./audited-member.js";
+
+useManyCores();
 
 describe("a member with an audit log and a trace collector", () => {
   let dir: TemporaryDir;

@@ -13,7 +13,10 @@ import {
   ourCommand,
   temporaryDirOf,
   type JsonObject,
+  useManyCores,
 } from "../support/index.js";
+
+useManyCores();
 
 const runMs = 1500;
 

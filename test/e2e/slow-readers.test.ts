@@ -15,7 +15,10 @@ import {
   unframe,
   until,
   waitForStorageVersion,
+  useManyCores,
 } from "../support/index.js";
+
+useManyCores();
 
 const readers = 50;
 const keys = 16;

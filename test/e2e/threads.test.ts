@@ -1,12 +1,25 @@
 /** Tests members that GOMAXPROCS sizes for more cores than the machine may have. */
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
-import { longTimeoutFlags, Member, optionsWithFixedIds, ourCommand, temporaryDir } from "../support/index.js";
+import {
+  base64,
+  callAt,
+  readMetric,
+  until,
+  useManyCores,
+  longTimeoutFlags,
+  Member,
+  optionsWithFixedIds,
+  ourCommand,
+  temporaryDir,
+} from "../support/index.js";
 
-async function start(t: TestContext, env: Record<string, string>): Promise<Member> {
+useManyCores();
+
+async function start(t: TestContext, env: Record<string, string>, ...wrapper: string[]): Promise<Member> {
   const { path, remove } = await temporaryDir();
-  const options = await optionsWithFixedIds(ourCommand(), path, longTimeoutFlags);
+  const options = await optionsWithFixedIds([...wrapper, ...ourCommand()], path, longTimeoutFlags);
   const member = Member.launch({ ...options, env: { PATH: process.env["PATH"]!, ...env } });
   t.after(() => member.kill().then(remove));
   await member.ready();
@@ -24,4 +37,43 @@ test("GOMAXPROCS sets the number of cores and of malloc's arenas, unless MALLOC_
   await member.waitForLog('"max-cpu-set":6');
   assert.equal(arenasOf(member), 6);
   assert.equal(arenasOf(await start(t, { GOMAXPROCS: "6", MALLOC_ARENA_MAX: "2" })), 2);
+});
+
+/** Returns the CPU time of each edge thread. */
+function edgeTimes({ pid }: Member): string[] {
+  const read = (id: string, file: string): string => readFileSync(`/proc/${pid}/task/${id}/${file}`, "latin1");
+  return readdirSync(`/proc/${pid}/task`)
+    .filter((id) => read(id, "comm") === "edge\n")
+    .map((id) => read(id, "schedstat"));
+}
+
+test("a member for two cores has one edge thread", async (t) => {
+  assert.equal(edgeTimes(await start(t, { GOMAXPROCS: "2" })).length, 1);
+});
+
+test("a member for many cores spreads even short connections over all its edge threads", async (t) => {
+  const member = await start(t, {});
+  const before = edgeTimes(member);
+  assert.ok(before.length > 1);
+  await until(async () => {
+    await callAt(member.port, "Maintenance/Status", {});
+    return edgeTimes(member).every((time, thread) => time !== before[thread]);
+  }, "every edge thread has run");
+  assert.ok(Number.isFinite(await readMetric(member.port, "etcd_ts_shared_lock_seconds_total")));
+});
+
+test("JSON watchers on all edge threads get an event, also those that have no socket to the HTTP thread", async (t) => {
+  // This limit allows fewer than 30 such sockets.
+  const member = await start(t, {}, "/bin/sh", "-c", 'ulimit -n 1024 && exec "$0" "$@"');
+  assert.ok(edgeTimes(member).length > 1);
+  const key = base64("watched");
+  const request = { method: "POST", body: JSON.stringify({ create_request: { key } }) };
+  const watchers: Response[] = [];
+  while (watchers.length < 45) watchers.push(await fetch(`http://127.0.0.1:${member.port}/v3/watch`, request));
+  await callAt(member.port, "KV/Put", { key });
+  for (const { body } of watchers) {
+    let text = "";
+    for await (const chunk of body!.pipeThrough(new TextDecoderStream())) if ((text += chunk).includes(key)) break;
+    assert.match(text, /"events"/);
+  }
 });

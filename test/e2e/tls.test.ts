@@ -23,9 +23,12 @@ import {
   unframe,
   until,
   type TemporaryDir,
+  useManyCores,
 } from "../support/index.js";
 import { runOwnEtcdctl } from "./own-etcdctl.js";
 import { runProgram, type ProgramResult } from "./pair.js";
+
+useManyCores();
 
 interface HttpResult {
   readonly status: number | undefined;

@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { EtcdClient } from "../../src/client/index.js";
 import { encodeWatchRequest } from "../../src/proto/index.js";
-import { Cluster, ourCommand, test } from "../support/index.js";
+import { Cluster, ourCommand, test, useManyCores } from "../support/index.js";
+
+useManyCores();
 
 const watches = 50_000;
 

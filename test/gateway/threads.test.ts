@@ -52,6 +52,7 @@ async function start(t: TestContext, { descriptorsMax = 10_000, avoidsUws = fals
       receiveBytesMax: 1 << 20,
       maxConcurrentStreams: 100,
       descriptorsMax,
+      threads: 3,
       longPollHttpPaths: ["/v3beta/kv/range"],
     },
     () => {

@@ -123,6 +123,9 @@ const node = (
   isRetried,
 });
 
+/** The model checker takes a minute to build. */
+const checksModel = process.env["LONG"] === "1";
+
 /** Uses the release profile, whose macros and C libraries are already compiled. */
 const clippy = cargo(
   "clippy",
@@ -130,6 +133,7 @@ const clippy = cargo(
   "--config",
   'profile.release.panic="unwind"',
   "--workspace",
+  ...(checksModel ? [] : ["--exclude", "etcd-model"]),
   "--all-targets",
   "--locked",
   "--",
@@ -137,7 +141,16 @@ const clippy = cargo(
 );
 
 /** Excludes the examples, which clippy checks. */
-const cargoTest = cargo("test", "-p", "etcd-core", "-p", "etcd-loadgen", "--locked", "--lib", "--tests");
+const cargoTest = cargo(
+  "test",
+  "-p",
+  "etcd-core",
+  "-p",
+  "etcd-loadgen",
+  ...(checksModel ? ["-p", "etcd-model"] : []),
+  "--locked",
+  "--tests",
+);
 
 /** Returns all suites. */
 export function allSuites(): readonly Suite[] {

@@ -42,6 +42,7 @@ export {
   Member,
   optionsWithFixedIds,
   ourCommand,
+  useManyCores,
   type MemberOptions,
 } from "./member.js";
 export { metricBecomes, readMetric } from "./metric.js";

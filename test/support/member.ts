@@ -179,7 +179,7 @@ export class Member {
     if (program === undefined) throw new Error("empty command");
     this.#child = spawn(program, [...leading, ...args], {
       stdio: ["ignore", "pipe", "pipe"],
-      env: options.env ?? { PATH: process.env["PATH"] ?? "" },
+      env: { ...coresVariable(options), ...(options.env ?? { PATH: process.env["PATH"] ?? "" }) },
       ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
       ...(options.userId === undefined ? {} : { uid: options.userId, gid: options.userId }),
     });
@@ -336,4 +336,17 @@ export class Member {
     const state = this.#exit === null ? "is still running" : `exited (${this.#exit.code ?? this.#exit.signal})`;
     return new Error(`${this.options.command.join(" ")} ${state} without logging: ${text}\n${tail}`);
   }
+}
+
+/**
+ * Sizes the etcd-ts members that this process starts for 16 cores, unless MEMBER_CORES is set. Consecutive connections
+ * are then served by different edge threads.
+ */
+export function useManyCores(): void {
+  process.env["MEMBER_CORES"] ??= "16";
+}
+
+function coresVariable({ command }: MemberOptions): { GOMAXPROCS?: string } {
+  const cores = process.env["MEMBER_CORES"];
+  return cores !== undefined && command.includes(ourCommand().at(-1)!) ? { GOMAXPROCS: cores } : {};
 }

@@ -1,11 +1,12 @@
 // This program puts incompressible values with etcd's Go client, which balances them over the endpoints. It stops after
 // a duration or a number of bytes, whichever comes first, and prints its results as one JSON line. With --step, it runs
-// a step of the large-store workload instead; see large_store.go.
+// a step of the large-store workload instead; see large_store.go. For --load, see saturate.go.
 package main
 
 import (
 	"context"
 	cryptorand "crypto/rand"
+	"crypto/tls"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -41,15 +42,18 @@ const (
 	timeout   = 20 * time.Second
 )
 
-func connect() *clientv3.Client {
-	config := clientv3.Config{Endpoints: strings.Split(*address, ","), DialTimeout: timeout, Logger: zap.NewNop()}
-	var err error
-	if *cert != "" {
-		config.TLS, err = transport.TLSInfo{CertFile: *cert, KeyFile: *key, TrustedCAFile: *cacert}.ClientConfig()
-		if err != nil {
-			log.Fatal(err)
-		}
+// tlsConfig returns nil without a client certificate.
+func tlsConfig() *tls.Config {
+	if *cert == "" {
+		return nil
 	}
+	config, err := transport.TLSInfo{CertFile: *cert, KeyFile: *key, TrustedCAFile: *cacert}.ClientConfig()
+	check(err)
+	return config
+}
+
+func connect() *clientv3.Client {
+	config := clientv3.Config{Endpoints: strings.Split(*address, ","), DialTimeout: timeout, Logger: zap.NewNop(), TLS: tlsConfig()}
 	client, err := clientv3.New(config)
 	if err != nil {
 		log.Fatal(err)
@@ -75,6 +79,10 @@ func main() {
 	flag.Parse()
 	if *step != "" {
 		largeStoreSteps[*step]()
+		return
+	}
+	if *loadName != "" {
+		saturate()
 		return
 	}
 	client, pool := connect(), randomPool()

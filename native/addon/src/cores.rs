@@ -14,3 +14,9 @@ pub fn usable_cores() -> u32 {
 pub fn size_pools(memory_limit_bytes: f64) {
     cores::size_pools(memory_limit_bytes as u64);
 }
+
+/// See `etcd_core::shared_lock_time`.
+#[napi]
+pub fn shared_lock_seconds() -> f64 {
+    etcd_core::shared_lock_time().as_secs_f64()
+}

@@ -84,6 +84,7 @@ pub struct EdgeSettings {
     pub descriptors_max: f64,
     /// Fraction of their full size that the buffers for requests and responses get.
     pub buffer_share: f64,
+    pub threads: u32,
     /// Microseconds since the process started.
     pub clock_offset: f64,
 }
@@ -141,17 +142,17 @@ impl EdgeHandle {
         encode_receive_result(self.edge.drain(unsafe { into.as_mut() }))
     }
 
-    /// Copies the metric counters into `into`, in the layout of `etcd_core::edge::Counters::read`.
+    /// Copies the metric counters into `into`, in the layout of `etcd_core::edge::Edge::read_counters`.
     #[napi]
     pub fn counters(&self, mut into: Float64ArraySlice<'_>) {
         // SAFETY: JavaScript is blocked in this call on this thread, so nothing else accesses the array.
         let into = unsafe { into.as_mut() };
-        self.edge.counters().read(into);
+        self.edge.read_counters(into);
     }
 
     #[napi]
     pub fn client_versions(&self) -> Vec<ClientVersion> {
-        let counts = self.edge.counters().versions().into_iter();
+        let counts = self.edge.client_versions().into_iter();
         counts
             .map(|count| ClientVersion {
                 version: count.version,
@@ -193,7 +194,7 @@ impl EdgeHandle {
             .map_err(Error::from_reason)
     }
 
-    /// Shuts down gracefully within `grace_ms`. The promise resolves when the edge thread has exited.
+    /// Shuts down gracefully within `grace_ms`. The promise resolves when the edge threads have exited.
     #[napi(ts_return_type = "Promise<void>")]
     pub fn close(&self, grace_ms: u32) -> AsyncTask<Close> {
         AsyncTask::new(Close {
@@ -313,6 +314,7 @@ fn options(settings: EdgeSettings) -> Result<edge::Options> {
             .map(method)
             .collect::<Result<_>>()?,
         limits,
+        threads: settings.threads as usize,
         audit: settings.audit.map(open_audit).transpose()?,
         clock_offset: settings.clock_offset as u64,
     })

@@ -26,3 +26,5 @@ pub mod sys;
 pub mod tls;
 pub mod wal;
 mod xorshift;
+
+pub use sync::shared_lock_time;

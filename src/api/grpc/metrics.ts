@@ -3,7 +3,7 @@
  */
 import { grpcCodeNames } from "../../proto/errors/index.js";
 import { GrpcSeries, registry } from "../../platform/metrics/index.js";
-import { edgeCounters, edgeHandlingBounds, type Edge } from "../../platform/native/index.js";
+import { edgeCounters, edgeHandlingBounds, sharedLockSeconds, type Edge } from "../../platform/native/index.js";
 import type { GatewayCounts } from "../http/index.js";
 import { servedMethods } from "./methods.js";
 
@@ -13,6 +13,7 @@ export class GrpcMetrics {
   readonly #bytesReceived = registry.counter("etcd_network_client_grpc_received_bytes_total");
   readonly #bytesSent = registry.counter("etcd_network_client_grpc_sent_bytes_total");
   readonly #requests = registry.counterVector("etcd_server_client_requests_total");
+  readonly #lockSeconds = registry.counter("etcd_ts_shared_lock_seconds_total");
   readonly #series: GrpcSeries;
   /** The counts that the gateway last reported. */
   gateway: GatewayCounts = { numbers: new Float64Array(0), versions: [] };
@@ -38,6 +39,7 @@ export class GrpcMetrics {
     const totals = servedMethods.length * edgeCounters.perMethod;
     this.#bytesReceived.value = counts[totals + edgeCounters.total.bytesReceived]!;
     this.#bytesSent.value = counts[totals + edgeCounters.total.bytesSent]!;
+    this.#lockSeconds.value = sharedLockSeconds();
     this.#collectVersions();
   }
 

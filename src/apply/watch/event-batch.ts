@@ -39,7 +39,11 @@ export interface PreviousReads {
   ranges: number;
 }
 
+let batchesCreated = 0;
+
 export class EventBatch {
+  /** Identifies the batch without keeping its memory alive. */
+  readonly id = ++batchesCreated;
   readonly #store: MvccStore;
   readonly #reads: PreviousReads;
   readonly #kv = new KeyValueReader();
@@ -50,6 +54,8 @@ export class EventBatch {
   #blockAt = 0;
   #filled = 0;
   #length = 0;
+  /** Number of events that `clear` has discarded. */
+  #eventsCleared = 0;
   // The key-value record last passed to `offer`, and whether it has been encoded as an event. If so, that is the last
   // event of the batch.
   #source: Uint8Array = this.#block;
@@ -106,6 +112,7 @@ export class EventBatch {
    * slot) in it.
    */
   clear(blocksKept = usualBlocksKept): void {
+    this.#eventsCleared += this.#starts.length;
     this.#length = this.#filled = this.#blockAt = 0;
     this.#blocks.length = Math.min(this.#blocks.length, blocksKept);
     if (this.#blocks.some((block) => block.length > blockBytes))
@@ -213,9 +220,19 @@ export class EventBatch {
   write(delivery: number, prevKv: boolean, target: Uint8Array, at: number): number {
     const event = this.#deliveryEvents.get(delivery);
     if (!prevKv) return copyBytes(this.#blockOf(event), this.#starts.get(event), this.#ends.get(event), target, at);
-    if (this.#kinds.get(event) !== Kind.create) this.#reads.ranges++;
+    this.countPreviousRead(delivery);
     const block = this.#blocks[this.#prevInBlock.get(event)]!;
     return copyBytes(block, this.#prevStarts.get(event), this.#prevEnds.get(event), target, at);
+  }
+
+  /** Counts the range with which etcd would have read the previous value for this delivery. */
+  countPreviousRead(delivery: number): void {
+    if (this.#kinds.get(this.#deliveryEvents.get(delivery)) !== Kind.create) this.#reads.ranges++;
+  }
+
+  /** Returns the serial number of a delivery's event. It is not used again, even after `clear`. */
+  eventOf(delivery: number): number {
+    return this.#eventsCleared + this.#deliveryEvents.get(delivery);
   }
 
   #blockOf(event: number): Buffer {

@@ -4,9 +4,10 @@
  */
 import { createHash } from "node:crypto";
 import { AuthStore } from "../../state/auth/index.js";
-import { copyOf, SeededPrng, silentLogger } from "../../platform/base/index.js";
+import { SeededPrng, silentLogger } from "../../platform/base/index.js";
 import { LeaseTable } from "../../state/lease/index.js";
 import { Registry } from "../../platform/metrics/index.js";
+import { parseReplies } from "../../platform/native/batches.test-support.js";
 import { CallBatchReader, callHeaderBytes, CallKind, ReplyKind } from "../../platform/native/index.js";
 import {
   decodeWatchResponse,
@@ -82,6 +83,8 @@ export class WatchHarness {
   wakes = 0;
   /** Size of the largest single record sent: a whole response, or one part of a response that is sent in parts. */
   longestRecord = 0;
+  /** Total size of the reply batches. */
+  batchBytes = 0;
   #entry: number;
   #isEntryOpen = false;
   readonly #records = new CallBatchReader();
@@ -266,27 +269,23 @@ export class WatchHarness {
   }
 
   #receive(bytes: Uint8Array, length: number): void {
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    for (let at = 0; at < length; at += view.getUint32(at, true)) {
-      const client = this.clients.get(view.getUint32(at + 4, true));
+    this.batchBytes += length;
+    for (const { callId, kind, code, text, message: part } of parseReplies(bytes, length)) {
+      const client = this.clients.get(callId);
       if (client === undefined) continue;
-      const end = at + 16 + view.getUint32(at + 12, true);
-      const code = view.getUint8(at + 9);
-      const kind = view.getUint8(at + 8);
-      this.longestRecord = Math.max(this.longestRecord, end - at - 16);
+      this.longestRecord = Math.max(this.longestRecord, part.length);
       if (kind === ReplyKind.Part) {
         if (code === 1) client.parts = [];
-        else client.parts.push(copyOf(bytes, at + 16, end));
+        else client.parts.push(part);
         continue;
       }
       if (kind === ReplyKind.End) {
-        client.end = { code, text: textOf(bytes.subarray(end, end + view.getUint16(at + 10, true))) };
+        client.end = { code, text };
         continue;
       }
       if (client.writableRequested && code === 1) throw new Error("a Writable record was requested twice");
       client.writableRequested ||= code === 1;
-      let message: Uint8Array = copyOf(bytes, at + 16, end);
-      if (kind === ReplyKind.LastPart) message = Buffer.concat([...client.parts.splice(0), message]);
+      const message = kind === ReplyKind.LastPart ? Buffer.concat([...client.parts.splice(0), part]) : part;
       client.unreadBytes += message.length;
       client.digest.update(message);
       client.sizes.push(message.length);

@@ -8,10 +8,11 @@
  * clients.
  */
 import { bufferBytes } from "../../platform/base/index.js";
-import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
+import { gatewayCallBit, ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
 import type { EventBatch } from "./event-batch.js";
+import { SharedEvents } from "./shared-events.js";
 import type { WatchStream } from "./watch-stream.js";
 import type { WatcherTable } from "./watcher-table.js";
 import type { WatchId, Watcher } from "./watcher.js";
@@ -61,8 +62,12 @@ export class WatchResponses {
   readonly #watchers: WatcherTable;
   readonly #writer: ReplyBatchWriter;
   readonly #header: HeaderWriter;
+  /** The events that were written last without previous values, and with them. */
+  readonly #shared = [new SharedEvents(), new SharedEvents()] as const;
   /** A response of this size or more is split for watchers that accept fragments. */
   readonly fragmentBytesMax: number;
+  /** Offset in the reply batch of the events that `#write` wrote last. */
+  #eventsStart = 0;
   #writableThreshold = writableThresholdMax;
   /**
    * Total unread bytes on streams that wait for a Writable record, by which the network front end reports that the
@@ -143,8 +148,8 @@ export class WatchResponses {
   }
 
   /**
-   * Sends one watcher's pending events, which are held in `slot` of the batch, and frees the slot. Returns the bytes
-   * written.
+   * Sends one watcher's pending events, which are held in `slot` of the batch, and frees the slot. Returns the size of
+   * the responses.
    */
   sendEvents(slot: number, batch: EventBatch, revision: number): number {
     const { pending } = batch;
@@ -162,7 +167,35 @@ export class WatchResponses {
       const head = this.headBytes(watcher, revision, false);
       if (head + size >= this.fragmentBytesMax) return this.#writeFragments(watcher, batch, revision, head, first);
     }
-    return this.#write(watcher, batch, revision, size + headBytesMax, first, -1, false);
+    const writer = this.#writer;
+    const shared = this.#shared[prevKv ? 1 : 0];
+    const mayShare = this.#watchers.stream(watcher).callId < gatewayCallBit && SharedEvents.isRun(batch, slot);
+    if (mayShare && shared.has(writer, batch, slot))
+      return this.#writeShared(watcher, batch, revision, first, shared.start, size);
+    const written = this.#write(watcher, batch, revision, size + headBytesMax, first, -1, false);
+    if (mayShare) shared.remember(writer, batch, slot, this.#eventsStart);
+    return written;
+  }
+
+  /** Writes a WatchResponse whose events are the `size` bytes at `eventsStart` in the reply batch. */
+  #writeShared(
+    watcher: Watcher,
+    batch: EventBatch,
+    revision: number,
+    first: number,
+    eventsStart: number,
+    size: number,
+  ): number {
+    if (this.#watchers.prevKv(watcher)) {
+      for (let delivery = first; delivery !== -1; delivery = batch.nextDelivery(delivery))
+        batch.countPreviousRead(delivery);
+    }
+    const stream = this.#watchers.stream(watcher);
+    const start = this.#writer.begin(stream.callId, ReplyKind.SharedTail, headBytesMax);
+    const headEnd = this.#writeHead(watcher, revision, false, start);
+    const total = headEnd - start + size;
+    this.#writer.finishWithTail(headEnd, eventsStart, size, this.#countUnread(stream, total));
+    return total;
   }
 
   /**
@@ -204,6 +237,7 @@ export class WatchResponses {
     const start = writer.begin(stream.callId, ReplyKind.Message, sizeMax);
     const { bytes } = writer;
     let at = this.#writeHead(watcher, revision, fragment, start);
+    this.#eventsStart = at;
     for (let delivery = first; delivery !== end; delivery = batch.nextDelivery(delivery)) {
       at = batch.write(delivery, prevKv, bytes, at);
     }
@@ -262,6 +296,11 @@ export class WatchResponses {
   }
 
   #finish(stream: WatchStream, size: number, end: number): void {
+    this.#writer.finish(end, this.#countUnread(stream, size));
+  }
+
+  /** Counts a response as unread, and returns whether it must request a Writable record. */
+  #countUnread(stream: WatchStream, size: number): boolean {
     stream.unreadBytes += size;
     stream.unreadResponses++;
     const requestsWritable = !stream.writableRequested && stream.unreadBytes >= this.#writableThreshold;
@@ -269,7 +308,7 @@ export class WatchResponses {
       stream.writableRequested = true;
       this.#unreadBytes += stream.unreadBytes;
     } else if (stream.writableRequested) this.#unreadBytes += size;
-    this.#writer.finish(end, requestsWritable);
+    return requestsWritable;
   }
 }
 

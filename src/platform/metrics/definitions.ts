@@ -632,6 +632,11 @@ export const definitions = {
     help: "Unix time in seconds of the earliest expiry among the certificates or revocation lists in a TLS file.",
     labels: ["file"],
   },
+  etcd_ts_shared_lock_seconds_total: {
+    kind: "counter",
+    isExtension: true,
+    help: "CPU seconds for which threads held the locks of the queues between them, estimated from samples.",
+  },
   etcd_ts_build_info: {
     kind: "gauge",
     isExtension: true,

@@ -17,21 +17,31 @@ export interface Reply {
   readonly message: Uint8Array;
 }
 
-/** Reads all records of a reply batch. */
+/** Reads all records of a reply batch. A SharedTail record becomes a whole Message. */
 export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const replies: Reply[] = [];
   for (let at = 0; at < length; at += view.getUint32(at, true)) {
     const messageEnd = at + 16 + view.getUint32(at + 12, true);
     const textEnd = messageEnd + view.getUint16(at + 10, true);
-    replies.push({
+    const reply = {
       callId: view.getUint32(at + 4, true),
       // The batch writer only stores valid `ReplyKind` values.
       kind: view.getUint8(at + 8) as ReplyKind,
       code: view.getUint8(at + 9),
       text: Buffer.from(bytes.subarray(messageEnd, textEnd)).toString(),
       message: copyOf(bytes, at + 16, messageEnd),
-    });
+    };
+    if (reply.kind === ReplyKind.SharedTail) {
+      const tailStart = at - view.getUint32(messageEnd, true);
+      const tail = bytes.subarray(tailStart, tailStart + view.getUint32(messageEnd + 4, true));
+      Object.assign(reply, {
+        kind: ReplyKind.Message,
+        text: "",
+        message: copyOf(Buffer.concat([reply.message, tail])),
+      });
+    }
+    replies.push(reply);
   }
   return replies;
 }

@@ -1,5 +1,5 @@
 /**
- * Bindings of the edge, the Rust thread that speaks HTTP/2 and gRPC. It delivers calls in call batches (call-batch.ts)
+ * Bindings of the edge, the Rust threads that speak HTTP/2 and gRPC. It delivers calls in call batches (call-batch.ts)
  * and accepts reply batches (reply-batch.ts).
  *
  * Invariants: a call's records arrive in order, and no record that continues a call follows its Cancel. A reply to a
@@ -107,6 +107,8 @@ export interface EdgeOptions {
   readonly descriptorsMax?: number;
   /** Fraction of their full size that the buffers for requests and responses get. Default: 1. */
   readonly bufferShare?: number;
+  /** Number of threads that serve connections, from 1 to 16. All limits apply to them together. Default: 1. */
+  readonly threads?: number;
   /** Keepalive settings. The defaults are etcd's. */
   readonly keepalive?: {
     /** Minimum interval between a client's pings. A client that pings more often gets a GOAWAY. Default: 5,000. */
@@ -177,6 +179,7 @@ interface EdgeSettings {
   audit: EdgeAudit | null;
   descriptorsMax: number;
   bufferShare: number;
+  threads: number;
   keepalive: { minTime: number; permitWithoutStream: boolean; interval: number; timeout: number };
   clockOffset: number;
 }
@@ -246,7 +249,7 @@ export class Edge {
     this.#native.counters(into);
   }
 
-  /** Returns call counts by client API version, in the order first seen. There are at most 33 entries. */
+  /** Returns call counts by client API version. There are at most 33 entries. */
   clientVersions(): ClientVersionCount[] {
     return this.#native.clientVersions();
   }
@@ -293,7 +296,7 @@ export class Edge {
 }
 
 /**
- * Opens the listeners and starts the edge thread. `onWake` is called when there are new calls to `drain`. Replies are
+ * Opens the listeners and starts the edge threads. `onWake` is called when there are new calls to `drain`. Replies are
  * routed to the edge that was started last. Throws EdgeListenError.
  */
 export function startEdge(options: EdgeOptions, onWake: () => void): Edge {
@@ -354,6 +357,7 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
     audit: options.audit ?? null,
     descriptorsMax: options.descriptorsMax ?? Infinity,
     bufferShare: options.bufferShare ?? 1,
+    threads: options.threads ?? 1,
     keepalive: {
       minTime: keepalive.minTimeMs ?? 5_000,
       permitWithoutStream: keepalive.permitWithoutStream ?? false,

@@ -120,6 +120,7 @@ export {
   scheduleThisThreadAsBatch,
   scheduleWorkersAsBatch,
   sendDatagram,
+  sharedLockSeconds,
   sizePools,
   usableCores,
   writeBounded,

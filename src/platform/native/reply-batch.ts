@@ -33,6 +33,11 @@ export const ReplyKind = {
   GoAway: 6,
   /** Belongs to a connection between the edge and the HTTP thread, and not to a call. See `EdgeChannels`. */
   Channel: 7,
+  /**
+   * A Message whose end is stored in an earlier record of the batch. In place of a status message it has two u32: how
+   * far before this record those bytes start, and their number. Neither record may belong to the JSON gateway.
+   */
+  SharedTail: 8,
 } as const;
 export type ReplyKind = (typeof ReplyKind)[keyof typeof ReplyKind];
 
@@ -50,6 +55,7 @@ export const PartCode = {
 export type PartCode = (typeof PartCode)[keyof typeof PartCode];
 
 const headerBytes = 16;
+const tailReferenceBytes = 8;
 const bufferBytesMin = 1 << 14;
 /** After a larger batch, the buffer shrinks back to this size. */
 const bufferBytesKept = 1 << 20;
@@ -65,6 +71,7 @@ export class ReplyBatchWriter {
   bytes = new Uint8Array(bufferBytesMin);
   #view = new DataView(this.bytes.buffer);
   #length = 0;
+  #serial = 0;
   #start = -1;
   #kind: ReplyKind = ReplyKind.Message;
 
@@ -73,10 +80,16 @@ export class ReplyBatchWriter {
     return this.#length;
   }
 
+  /** Number of the current batch, which changes with each `clear`. */
+  get serial(): number {
+    return this.#serial;
+  }
+
   /** Empties the batch, and shrinks the buffer if it has grown large. */
   clear(): void {
     if (this.#start !== -1) fail("reply batch: clear within a record", { start: this.#start });
     this.#length = 0;
+    this.#serial++;
     if (this.bytes.length > bufferBytesKept) this.#resize(bufferBytesKept);
   }
 
@@ -121,6 +134,19 @@ export class ReplyBatchWriter {
     const start = this.#start;
     this.finish(messageEnd);
     this.bytes[start + 9] = code;
+  }
+
+  /** Like `finish`, for a SharedTail record whose message continues with `bytes[tailStart, tailStart + tailLength)`. */
+  finishWithTail(headEnd: number, tailStart: number, tailLength: number, requestWritable: boolean): void {
+    const start = this.#start;
+    if (tailStart + tailLength > start)
+      fail("reply batch: tail is not in an earlier record", { tailStart, tailLength, start });
+    this.ensure(headEnd + tailReferenceBytes);
+    this.#view.setUint32(headEnd, start - tailStart, true);
+    this.#view.setUint32(headEnd + 4, tailLength, true);
+    this.finish(headEnd + tailReferenceBytes, requestWritable);
+    this.#view.setUint16(start + 10, tailReferenceBytes, true);
+    this.#view.setUint32(start + 12, headEnd - start - headerBytes, true);
   }
 
   /** Discards the open record. */

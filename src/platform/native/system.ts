@@ -17,6 +17,7 @@ const native = addon as {
   pinSocketToFd(path: string, descriptor: number): void;
   scheduleAsBatch(threadId: number): void;
   sendDatagram(socket: string, datagram: Uint8Array, waitMs: number): boolean;
+  sharedLockSeconds(): number;
   sizePools(memoryLimitBytes: number): void;
   usableCores(): number;
   writeBounded(file: number, bytes: Uint8Array, waitMs: number): number;
@@ -87,6 +88,9 @@ export const usableCores: () => number = native.usableCores;
 
 /** Applies the memory limit to `usableCores`, and limits malloc's arenas. Must be called before any thread is started. */
 export const sizePools: (memoryLimitBytes: number) => void = native.sizePools;
+
+/** Returns the estimated CPU time that threads have spent holding the locks of the queues between them. */
+export const sharedLockSeconds: () => number = native.sharedLockSeconds;
 
 /** Returns whether the host lets `count` more threads run at once. */
 export const allowsThreads: (count: number) => boolean = native.allowsThreads;

@@ -55,6 +55,8 @@ pub mod reply_kind {
     pub const GO_AWAY: u8 = 6;
     /// Belongs to a connection to the HTTP server, and not to a call. See `channel.rs`.
     pub const CHANNEL: u8 = 7;
+    /// A `MESSAGE` whose end is that of an earlier message in the batch. See `ReplyRecord::shared_tail`.
+    pub const SHARED_TAIL: u8 = 8;
 }
 
 /// The code of a `PART` record, unless it holds whole fields of the message.
@@ -68,6 +70,20 @@ pub const CALL_HEADER_BYTES: usize = 32;
 pub const REPLY_HEADER_BYTES: usize = 16;
 /// Call IDs with this bit belong to the JSON gateway.
 pub const GATEWAY_CALL_BIT: u32 = 0x8000_0000;
+/// The ID of any other call, or of a channel, has the number of its edge thread in the bits from this one up.
+pub const THREAD_SHIFT: u32 = 27;
+/// Maximum number of edge threads.
+pub const THREADS_MAX: usize = (GATEWAY_CALL_BIT >> THREAD_SHIFT) as usize;
+
+/// Returns the edge thread that owns an ID. For the JSON gateway's calls, the result is `THREADS_MAX` or more.
+pub fn thread_of(id: u32) -> usize {
+    (id >> THREAD_SHIFT) as usize
+}
+
+/// Returns the lowest ID of an edge thread.
+pub fn id_base(thread: usize) -> u32 {
+    (thread as u32) << THREAD_SHIFT
+}
 
 /// A record that the edge sends to JavaScript.
 #[derive(Default)]
@@ -106,6 +122,16 @@ impl CallRecord<'_> {
     }
 }
 
+/// Returns whether call records report anything but opened and closed connections, for which no client waits.
+pub fn is_urgent(mut records: &[u8]) -> bool {
+    while let Some((length, _)) = peek(records)
+        && matches!(records[8], call_kind::CONNECT | call_kind::DISCONNECT)
+    {
+        records = &records[length..];
+    }
+    !records.is_empty()
+}
+
 /// Appends one metadata value, truncated to 65,535 bytes.
 pub fn put_metadata(metadata: &mut Vec<u8>, tag: u8, value: &[u8]) {
     let value = &value[..value.len().min(usize::from(u16::MAX))];
@@ -136,6 +162,17 @@ impl ReplyRecord<'_> {
             reply_kind::MESSAGE | reply_kind::LAST_PART => self.code == 1,
             _ => false,
         }
+    }
+
+    /// For `SHARED_TAIL`, returns how far before this record the rest of its message starts, and how long that is.
+    pub fn shared_tail(&self) -> Option<(usize, usize)> {
+        let word = |at: usize| read_u32(&self.status[at..]) as usize;
+        (self.kind == reply_kind::SHARED_TAIL).then(|| (word(0), word(4)))
+    }
+
+    /// Returns the length of the record together with its shared tail.
+    pub fn expanded_length(&self) -> usize {
+        self.length + self.shared_tail().map_or(0, |(_, length)| length)
     }
 
     /// Parses the record at the start of `bytes`. Returns `None` if its lengths are inconsistent.

@@ -1,8 +1,8 @@
 //! A connection to the HTTP server that needs no file descriptors. `src/api/http/edge-channels.ts` is the other end.
 //!
-//! Both ends send reply records of the kind `CHANNEL`, whose call ID is the client's slot. The message consists of the
-//! channel's serial number (`u32`), an operation (`u8`) and data. The serial number tells a channel from an earlier one
-//! in the same slot.
+//! Both ends send reply records of the kind `CHANNEL`, whose call ID is the client's slot plus its thread's `id_base`.
+//! The message consists of the channel's serial number (`u32`), an operation (`u8`) and data. The serial number
+//! tells a channel from an earlier one in the same slot.
 //!
 //! Invariant: each direction has at most one `DATA` record that has not been acknowledged.
 
@@ -26,7 +26,7 @@ mod operation {
 pub struct Channel {
     /// The HTTP thread at the other end.
     thread: usize,
-    slot: u32,
+    id: u32,
     serial: u32,
     incoming: Vec<u8>,
     awaits_ack: bool,
@@ -35,10 +35,10 @@ pub struct Channel {
 }
 
 impl Channel {
-    pub fn open(thread: usize, slot: u32, serial: u32, is_metrics: bool) -> Channel {
+    pub fn open(thread: usize, id: u32, serial: u32, is_metrics: bool) -> Channel {
         let channel = Channel {
             thread,
-            slot,
+            id,
             serial,
             incoming: Vec::new(),
             awaits_ack: false,
@@ -72,7 +72,7 @@ impl Channel {
         record.extend_from_slice(&self.serial.to_le_bytes());
         record.push(operation);
         record.extend_from_slice(data);
-        seal_reply(&mut record, 0, self.slot, reply_kind::CHANNEL);
+        seal_reply(&mut record, 0, self.id, reply_kind::CHANNEL);
         send_to_thread(self.thread, &record);
     }
 }

@@ -1,7 +1,7 @@
-//! The edge's counters for metrics. Only the edge thread writes them, and any thread may read them.
+//! The edge's counters for metrics. Each edge thread writes its own, and any thread may add them up.
 
+use crate::sync::lock;
 use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Number of counters per method. In order: calls started, messages received, messages sent, calls ended with each
@@ -34,15 +34,13 @@ pub struct VersionCount {
     pub stream: u64,
 }
 
-/// Per-method and global counters, written by the edge thread and readable from any thread.
+/// Per-method and global counters, written by one edge thread and readable from any thread.
 pub struct Counters {
     methods: Box<[AtomicU64]>,
     bytes_received: AtomicU64,
     bytes_sent: AtomicU64,
     connections: AtomicU64,
     calls: AtomicU64,
-    /// Unsent reply bytes. Not included in `read`; see `pending`.
-    pending: AtomicU64,
     versions: Mutex<Vec<VersionCount>>,
 }
 
@@ -56,7 +54,6 @@ impl Counters {
             bytes_sent: AtomicU64::new(0),
             connections: AtomicU64::new(0),
             calls: AtomicU64::new(0),
-            pending: AtomicU64::new(0),
             versions: Mutex::default(),
         }
     }
@@ -93,48 +90,14 @@ impl Counters {
         self.connections.store(count as u64, Ordering::Relaxed);
     }
 
-    pub fn set_pending(&self, bytes: usize) {
-        self.pending.store(bytes as u64, Ordering::Relaxed);
-    }
-
-    /// Adds reply bytes that the edge has just dequeued. They count until the next `set_pending`, later in the loop
-    /// iteration.
-    pub fn add_pending(&self, bytes: usize) {
-        add(&self.pending, bytes as u64);
-    }
-
-    /// Returns the number of unsent reply bytes as of the edge's last loop iteration.
-    pub fn pending(&self) -> u64 {
-        self.pending.load(Ordering::Relaxed)
-    }
-
     pub fn set_calls(&self, count: usize) {
         self.calls.store(count as u64, Ordering::Relaxed);
     }
 
-    /// Counts one call from a client with this API version. The list is short and in order of first use, so a linear
-    /// search is enough.
+    /// Counts one call from a client with this API version.
     pub fn count_version(&self, version: &str, unary: bool) {
-        let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
-        let index = versions
-            .iter()
-            .position(|known| known.version == version)
-            .unwrap_or_else(|| {
-                let full = versions.len() >= VERSIONS_MAX || version.len() > VERSION_BYTES_MAX;
-                let version = if full { "other" } else { version };
-                versions
-                    .iter()
-                    .position(|known| known.version == version)
-                    .unwrap_or_else(|| {
-                        versions.push(VersionCount {
-                            version: version.to_owned(),
-                            unary: 0,
-                            stream: 0,
-                        });
-                        versions.len() - 1
-                    })
-            });
-        let count = &mut versions[index];
+        let mut versions = lock(&self.versions);
+        let count = count_of(&mut versions, version);
         if unary {
             count.unary += 1
         } else {
@@ -142,17 +105,18 @@ impl Counters {
         }
     }
 
-    /// Returns the call counts by client API version.
-    pub fn versions(&self) -> Vec<VersionCount> {
-        self.versions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+    /// Adds the call counts by client API version to `into`.
+    pub fn add_versions_to(&self, into: &mut Vec<VersionCount>) {
+        for own in lock(&self.versions).iter() {
+            let sum = count_of(into, &own.version);
+            sum.unary += own.unary;
+            sum.stream += own.stream;
+        }
     }
 
-    /// Copies the counters into `into`: those of each method in order, and then the totals. `into` may be too short for
+    /// Adds the counters to `into`: those of each method in order, and then the totals. `into` may be too short for
     /// all of them.
-    pub fn read(&self, into: &mut [f64]) {
+    pub fn add_to(&self, into: &mut [f64]) {
         let totals = [
             &self.bytes_received,
             &self.bytes_sent,
@@ -160,13 +124,29 @@ impl Counters {
             &self.calls,
         ];
         for (number, counter) in into.iter_mut().zip(self.methods.iter().chain(totals)) {
-            *number = counter.load(Ordering::Relaxed) as f64;
+            *number += counter.load(Ordering::Relaxed) as f64;
         }
     }
 
     fn add(&self, method: u16, counter: usize) {
         add(&self.methods[usize::from(method) * PER_METHOD + counter], 1);
     }
+}
+
+/// Returns the entry that counts a version. The list is short and in order of first use, so a linear search is enough.
+fn count_of<'a>(versions: &'a mut Vec<VersionCount>, version: &str) -> &'a mut VersionCount {
+    if let Some(index) = versions.iter().position(|known| known.version == version) {
+        return &mut versions[index];
+    }
+    if version != "other" && (versions.len() >= VERSIONS_MAX || version.len() > VERSION_BYTES_MAX) {
+        return count_of(versions, "other");
+    }
+    versions.push(VersionCount {
+        version: version.to_owned(),
+        unary: 0,
+        stream: 0,
+    });
+    versions.last_mut().expect("just added")
 }
 
 /// Adds to a counter. There is only one writer, so an atomic read-modify-write is unnecessary.
@@ -189,7 +169,7 @@ mod tests {
         counters.ended(1, 14, 10_000_001);
         counters.set_connections(3);
         let mut numbers = [0.0; 2 * PER_METHOD + TOTALS];
-        counters.read(&mut numbers);
+        counters.add_to(&mut numbers);
         let second = &numbers[PER_METHOD..2 * PER_METHOD];
         assert_eq!(second[..4], [1.0, 1.0, 1.0, 1.0]);
         assert_eq!(second[ENDED + 14], 2.0);
@@ -206,7 +186,8 @@ mod tests {
             counters.count_version(&format!("3.{version}"), true);
         }
         counters.count_version("3.0", false);
-        let versions = counters.versions();
+        let mut versions = Vec::new();
+        counters.add_versions_to(&mut versions);
         assert_eq!(versions.len(), VERSIONS_MAX + 1);
         assert_eq!(
             versions[0],

@@ -7,9 +7,10 @@
 
 use super::batch::{GATEWAY_CALL_BIT, peek};
 use crate::queue::mailbox::Mailbox;
+use crate::sync::{SharedGuard, SharedLock};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 
 /// The ID of a gateway call has its thread's number in the bits from this one up to `GATEWAY_CALL_BIT`.
 const HTTP_THREAD_SHIFT: u32 = 28;
@@ -78,7 +79,7 @@ pub(super) fn pending_http_bytes() -> u64 {
 }
 
 /// Keeps the numbers of active gateway clients on the open threads level.
-pub struct Balancer(Mutex<Threads>);
+pub struct Balancer(SharedLock<Threads>);
 
 struct Threads {
     /// The Unix socket of each open thread. Thread 0 is always open, and its socket depends on the listener.
@@ -96,7 +97,7 @@ pub struct Assignment {
 
 impl Balancer {
     const fn new() -> Balancer {
-        Balancer(Mutex::new(Threads {
+        Balancer(SharedLock::new(Threads {
             sockets: [const { None }; HTTP_THREADS_MAX],
             assignments: [0; HTTP_THREADS_MAX],
         }))
@@ -144,8 +145,8 @@ impl Balancer {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Threads> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> SharedGuard<'_, Threads> {
+        self.0.lock()
     }
 }
 

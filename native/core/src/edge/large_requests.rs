@@ -1,30 +1,77 @@
-//! Limits the total size of the large requests that the server works on, across all connections.
+//! Limits the total size of the large requests that the server works on, across all connections and threads.
 //!
 //! A large request needs a `Share` before the edge reads the rest of it, and keeps it until the response. Without one,
 //! its data stays with the client: an HTTP/2 stream gets no further window, and an HTTP/1.1 body is not read. Other
 //! requests are not affected. Waiting connections take turns, one request each.
 
-use std::collections::VecDeque;
+use super::doorbell::Doorbells;
+use crate::sync::SharedLock;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The budget for large requests, and the clients that wait for it.
-pub struct LargeRequests {
+/// The member's budget for large requests, and the clients that wait for it.
+pub struct Budget {
+    state: SharedLock<State>,
+    doorbells: Doorbells,
+}
+
+struct State {
     /// No request is admitted from this total on. The last one may exceed it.
     bytes_max: usize,
-    used_bytes: Arc<AtomicUsize>,
-    /// Slots of the waiting clients, each listed once.
-    waiting: VecDeque<u32>,
-    /// The client that may take a share ahead of the waiting ones.
+    used_bytes: usize,
+    /// Thread and slot of the waiting clients, each listed once. A client stays first until its turn ends.
+    line: VecDeque<(usize, u32)>,
+}
+
+impl State {
+    fn has_room(&self) -> bool {
+        self.used_bytes < self.bytes_max
+    }
+
+    /// Returns the waiting client that could take a share now.
+    fn due(&self) -> Option<(usize, u32)> {
+        self.line.front().copied().filter(|_| self.has_room())
+    }
+}
+
+impl Budget {
+    pub fn new(bytes_max: usize, doorbells: Doorbells) -> Budget {
+        let state = SharedLock::new(State {
+            bytes_max,
+            used_bytes: 0,
+            line: VecDeque::new(),
+        });
+        Budget { state, doorbells }
+    }
+
+    /// Changes the state, and wakes the thread of the client whose turn it then is.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let (result, due) = (change(&mut state), state.due());
+        drop(state);
+        if let Some((thread, _)) = due {
+            self.doorbells[thread].ring();
+        }
+        result
+    }
+}
+
+/// One thread's access to the budget. It takes no lock unless one of its clients has a large request.
+pub struct LargeRequests {
+    budget: Arc<Budget>,
+    thread: usize,
+    /// Slots of this thread's clients in the line.
+    waiting: HashSet<u32>,
+    /// The client that `next_turn` returned last, unless it has taken its share.
     turn: Option<u32>,
 }
 
 impl LargeRequests {
-    pub fn new(bytes_max: usize) -> LargeRequests {
+    pub fn new(budget: Arc<Budget>, thread: usize) -> LargeRequests {
         LargeRequests {
-            bytes_max,
-            used_bytes: Arc::default(),
-            waiting: VecDeque::new(),
+            budget,
+            thread,
+            waiting: HashSet::new(),
             turn: None,
         }
     }
@@ -32,45 +79,52 @@ impl LargeRequests {
     /// Returns a share for a request of the client in `slot`. If there is none yet, the client gets a turn later.
     pub fn take(&mut self, slot: u32, bytes: usize) -> Option<Share> {
         let is_turn = self.turn.take() == Some(slot);
-        if !self.has_room() || !(is_turn || self.waiting.is_empty()) {
-            if !self.waiting.contains(&slot) {
-                self.waiting.push_back(slot);
+        self.budget.update(|state| {
+            if !state.has_room() || !(is_turn || state.line.is_empty()) {
+                if self.waiting.insert(slot) {
+                    state.line.push_back((self.thread, slot));
+                }
+                return None;
             }
-            return None;
-        }
-        self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Some(Share {
-            used_bytes: self.used_bytes.clone(),
-            bytes,
-            is_counted: true,
+            if is_turn {
+                self.waiting.remove(&slot);
+                state.line.pop_front();
+            }
+            state.used_bytes += bytes;
+            Some(Share {
+                budget: self.budget.clone(),
+                bytes,
+                is_counted: true,
+            })
         })
-    }
-
-    /// Returns whether a waiting client could take a share now.
-    pub fn is_turn_due(&self) -> bool {
-        !self.waiting.is_empty() && self.has_room()
     }
 
     /// Returns the next client that may take a share. The turn ends with the next call to this function or to `take`.
     pub fn next_turn(&mut self) -> Option<u32> {
-        let is_due = self.is_turn_due();
-        self.turn = is_due.then(|| self.waiting.pop_front()).flatten();
+        if let Some(unused) = self.turn {
+            self.forget(unused);
+        }
+        if self.waiting.is_empty() {
+            return None;
+        }
+        let (thread, slot) = self.budget.state.lock().due()?;
+        self.turn = (thread == self.thread).then_some(slot);
         self.turn
     }
 
-    /// Called when a client has disconnected.
+    /// Removes a client from the line, as when it has disconnected.
     pub fn forget(&mut self, slot: u32) {
-        self.waiting.retain(|&waiting| waiting != slot);
-    }
-
-    fn has_room(&self) -> bool {
-        self.used_bytes.load(Ordering::Relaxed) < self.bytes_max
+        self.turn.take_if(|turn| *turn == slot);
+        if self.waiting.remove(&slot) {
+            let client = (self.thread, slot);
+            (self.budget).update(|state| state.line.retain(|&each| each != client));
+        }
     }
 }
 
 /// One request's part of the budget, which is returned when this is dropped.
 pub struct Share {
-    used_bytes: Arc<AtomicUsize>,
+    budget: Arc<Budget>,
     bytes: usize,
     is_counted: bool,
 }
@@ -83,40 +137,15 @@ impl Share {
             std::mem::replace(&mut self.is_counted, is_counted),
             is_counted,
         ) {
-            (false, true) => self.used_bytes.fetch_add(self.bytes, Ordering::Relaxed),
-            (true, false) => self.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed),
-            _ => return,
-        };
+            (false, true) => self.budget.update(|state| state.used_bytes += self.bytes),
+            (true, false) => self.budget.update(|state| state.used_bytes -= self.bytes),
+            _ => {}
+        }
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
         self.set_counted(false);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn waiting_clients_take_turns() {
-        let mut budget = LargeRequests::new(100);
-        let first = budget.take(1, 150).expect("one request always fits");
-        for slot in [1, 2, 1, 3, 4] {
-            assert!(budget.take(slot, 10).is_none());
-        }
-        budget.forget(3);
-        assert_eq!(budget.next_turn(), None);
-        drop(first);
-        let mut order = Vec::new();
-        let mut shares = Vec::new();
-        while let Some(slot) = budget.next_turn() {
-            order.push(slot);
-            shares.push(budget.take(slot, 30).expect("its turn"));
-            assert!(budget.take(slot, 30).is_none());
-        }
-        assert_eq!(order, [1, 2, 4, 1]);
     }
 }

@@ -5,10 +5,9 @@
 //!
 //! Each record starts with its total length as a little-endian `u32`, which lets the receiver copy only whole records.
 
-use crate::sync::lock;
+use crate::sync::{AtomicUsize, Mutex, SharedLock, lock};
 use std::collections::VecDeque;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 
 /// An empty buffer larger than this is freed instead of reused.
 const BUFFER_BYTES_KEPT: usize = 1 << 20;
@@ -62,7 +61,7 @@ struct Outbound {
 /// A bounded multi-producer, single-consumer queue of length-prefixed records.
 pub struct ByteQueue {
     capacity: usize,
-    inbound: Mutex<Inbound>,
+    inbound: SharedLock<Inbound>,
     outbound: Mutex<Outbound>,
     /// Bytes sent and not yet received.
     queued_bytes: AtomicUsize,
@@ -81,7 +80,7 @@ impl ByteQueue {
     pub fn new(capacity: usize) -> ByteQueue {
         ByteQueue {
             capacity,
-            inbound: Mutex::new(Inbound {
+            inbound: SharedLock::new(Inbound {
                 armed: true,
                 ..Inbound::default()
             }),
@@ -112,7 +111,7 @@ impl ByteQueue {
     pub fn set_wake(&self, wake: Wake) {
         self.wake.set(wake);
         if self.queued_bytes() > 0 {
-            lock(&self.inbound).armed = false;
+            self.inbound.lock().armed = false;
             self.wake.wake();
         }
     }
@@ -127,7 +126,7 @@ impl ByteQueue {
         if records.is_empty() {
             return;
         }
-        let mut inbound = lock(&self.inbound);
+        let mut inbound = self.inbound.lock();
         self.queued_bytes.fetch_add(records.len(), Ordering::AcqRel);
         let fresh = match inbound.blocks.back_mut() {
             Some(last) if last.len() + records.len() <= BLOCK_BYTES => {
@@ -150,7 +149,7 @@ impl ByteQueue {
     /// Like `send`, but does not wake the receiver.
     pub fn send_quietly(&self, parts: &[&[u8]], padding: usize) -> bool {
         let length = parts.iter().map(|part| part.len()).sum::<usize>() + padding;
-        let mut inbound = lock(&self.inbound);
+        let mut inbound = self.inbound.lock();
         if !self.fits(length) {
             return false;
         }
@@ -172,7 +171,7 @@ impl ByteQueue {
 
     /// Wakes the receiver if records are queued and it has not been woken since it last found the queue empty.
     pub fn wake_if_due(&self) {
-        let mut inbound = lock(&self.inbound);
+        let mut inbound = self.inbound.lock();
         if inbound.blocks.is_empty() || !std::mem::replace(&mut inbound.armed, false) {
             return;
         }
@@ -213,7 +212,7 @@ impl ByteQueue {
         let mut empty = std::mem::take(&mut outbound.block);
         outbound.next = 0;
         empty.clear();
-        let mut inbound = lock(&self.inbound);
+        let mut inbound = self.inbound.lock();
         if empty.capacity() > inbound.spare.capacity() && empty.capacity() <= BUFFER_BYTES_KEPT {
             inbound.spare = empty;
         }

@@ -1,5 +1,6 @@
 //! The number of cores for which all thread pools, and the arenas of `malloc`, are sized.
 
+use super::host::spare_threads;
 use std::env;
 use std::sync::OnceLock;
 use std::thread::available_parallelism;
@@ -8,8 +9,12 @@ use std::thread::available_parallelism;
 const BYTES_PER_CORE: u64 = 256 << 20;
 /// The lowest memory limit already provides for this many cores and arenas.
 const BASE_CORES: usize = 2;
-/// More arenas would only retain more free memory, because no pool has more threads.
+/// More arenas would only retain more free memory.
 const ARENAS_MAX: usize = 16;
+/// Number of threads that a member may start: regardless of its size, for each core, and with the largest pools.
+const BASE_THREADS: usize = 24;
+const THREADS_PER_CORE: usize = 4;
+const THREADS_MAX: usize = 120;
 
 static CORES: OnceLock<usize> = OnceLock::new();
 
@@ -18,20 +23,36 @@ pub fn usable() -> usize {
     *CORES.get_or_init(|| detect(u64::MAX))
 }
 
-/// Takes the memory limit into account, and limits the arenas. Must be called before any pool starts: glibc reads its
-/// limit only once, and until then gives each new thread an arena.
+/// Takes the limits on memory and threads into account, and limits the arenas. Must be called before any pool starts:
+/// glibc reads its limit only once, and until then gives each new thread an arena.
 pub fn size_pools(memory_limit_bytes: u64) {
-    let cores = *CORES.get_or_init(|| detect(memory_limit_bytes));
-    if env::var_os("MALLOC_ARENA_MAX").is_some() {
-        return;
+    let cores = detect(memory_limit_bytes);
+    if env::var_os("MALLOC_ARENA_MAX").is_none() {
+        limit_arenas(arenas_for(cores, memory_limit_bytes));
     }
+    CORES.get_or_init(|| within_thread_limit(cores, spare_threads));
+}
+
+/// Reduces `cores` so that the pools cannot take the threads that a member needs later.
+fn within_thread_limit(cores: usize, spare_threads: impl Fn(usize) -> usize) -> usize {
+    if cores <= BASE_CORES {
+        return cores;
+    }
+    let wanted = THREADS_MAX.min(BASE_THREADS + cores * THREADS_PER_CORE);
+    match spare_threads(wanted) {
+        spare if spare == wanted => cores,
+        spare => BASE_CORES.max(spare.saturating_sub(BASE_THREADS) / THREADS_PER_CORE),
+    }
+}
+
+fn arenas_for(cores: usize, memory_limit_bytes: u64) -> usize {
     // Each arena reserves 64 MiB of address space, which the database may need later.
     let affordable = if is_address_space_limited() {
         BASE_CORES
     } else {
         cores_within(memory_limit_bytes)
     };
-    limit_arenas(cores.min(affordable).clamp(BASE_CORES, ARENAS_MAX));
+    cores.min(affordable).clamp(BASE_CORES, ARENAS_MAX)
 }
 
 fn detect(memory_limit_bytes: u64) -> usize {
@@ -89,7 +110,13 @@ fn limit_arenas(_count: usize) {}
 
 #[cfg(test)]
 mod tests {
-    use super::choose;
+    use super::*;
+
+    #[test]
+    fn leaves_threads_for_other_work() {
+        let under = |limit: usize| within_thread_limit(192, |wanted| wanted.min(limit));
+        assert_eq!([10, 56, 100, 120].map(under), [2, 8, 19, 192]);
+    }
 
     #[test]
     fn follows_the_host_and_the_memory_limit_unless_overridden() {

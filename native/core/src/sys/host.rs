@@ -50,10 +50,22 @@ pub fn allows_unix_sockets() -> bool {
 /// Returns whether `count` more threads can run at once.
 #[must_use]
 pub fn allows_threads(count: u32) -> bool {
+    spare_threads(count as usize) == count as usize
+}
+
+/// Returns how many more threads can run at once, up to `wanted`. Other threads may fail to start in the meantime.
+pub(super) fn spare_threads(wanted: usize) -> usize {
     let gate = Mutex::new(());
     thread::scope(|scope| {
-        let _closed = lock(&gate);
-        let spawn = || thread::Builder::new().spawn_scoped(scope, || drop(lock(&gate)));
-        (0..count).all(|_| spawn().is_ok())
+        let closed = lock(&gate);
+        let spawn = |_| {
+            thread::Builder::new()
+                .spawn_scoped(scope, || drop(lock(&gate)))
+                .ok()
+        };
+        let threads = Vec::from_iter((0..wanted).map_while(spawn));
+        drop(closed);
+        // The end of the scope alone would not wait until the threads have exited.
+        threads.into_iter().flat_map(|thread| thread.join()).count()
     })
 }

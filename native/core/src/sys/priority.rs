@@ -61,7 +61,8 @@ impl StarvationMeter {
     }
 }
 
-fn thread_cpu_time() -> Duration {
+/// Returns the CPU time that the calling thread has used.
+pub fn thread_cpu_time() -> Duration {
     let mut time = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,

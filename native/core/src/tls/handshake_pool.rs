@@ -10,13 +10,13 @@ use super::error_text::{describe_error, describe_failure};
 use super::host_check::{self, HostCheck};
 use super::stream::{HandshakeProgress, TlsStream};
 use crate::edge::socket::Socket;
-use crate::sync::lock;
+use crate::sync::SharedLock;
 use crate::sys::cores;
 use crate::tls::x509::Certificate;
 use mio::{Events, Poll, Token, Waker};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -83,7 +83,7 @@ pub struct HandshakePool {
 /// State shared by the pool and its threads.
 struct Shared {
     config: RwLock<Arc<TlsConfig>>,
-    outcomes: Mutex<Vec<HandshakeOutcome>>,
+    outcomes: SharedLock<Vec<HandshakeOutcome>>,
     /// Wakes the thread that collects the outcomes.
     wake: Box<dyn Fn() + Send + Sync>,
     closing: AtomicBool,
@@ -91,7 +91,7 @@ struct Shared {
 }
 
 struct Inbox {
-    arrivals: Mutex<Vec<AcceptedConnection>>,
+    arrivals: SharedLock<Vec<AcceptedConnection>>,
     waker: Waker,
 }
 
@@ -104,7 +104,7 @@ impl HandshakePool {
     ) -> io::Result<HandshakePool> {
         let shared = Arc::new(Shared {
             config: RwLock::new(Arc::new(config)),
-            outcomes: Mutex::default(),
+            outcomes: SharedLock::default(),
             wake,
             closing: AtomicBool::new(false),
             dns_lookups: AtomicUsize::new(0),
@@ -113,7 +113,7 @@ impl HandshakePool {
         for _ in 0..cores::usable().min(threads_max) {
             let poll = Poll::new()?;
             let inbox = Arc::new(Inbox {
-                arrivals: Mutex::default(),
+                arrivals: SharedLock::default(),
                 waker: Waker::new(poll.registry(), WAKER)?,
             });
             let worker = Worker {
@@ -147,7 +147,7 @@ impl HandshakePool {
         self.pending += 1;
         self.next = (self.next + 1) % self.workers.len();
         let (inbox, _) = &self.workers[self.next];
-        lock(&inbox.arrivals).push(arrival);
+        inbox.arrivals.lock().push(arrival);
         // This fails only if the thread has exited, in which case the pool is shutting down.
         let _ = inbox.waker.wake();
     }
@@ -157,7 +157,7 @@ impl HandshakePool {
         if self.pending == 0 {
             return Vec::new();
         }
-        let outcomes = std::mem::take(&mut *lock(&self.shared.outcomes));
+        let outcomes = std::mem::take(&mut *self.shared.outcomes.lock());
         self.pending -= outcomes.len();
         outcomes
     }
@@ -260,7 +260,7 @@ impl Worker {
             }
             for event in &events {
                 if event.token() == WAKER {
-                    let arrivals = std::mem::take(&mut *lock(&self.inbox.arrivals));
+                    let arrivals = std::mem::take(&mut *self.inbox.arrivals.lock());
                     for arrival in arrivals {
                         self.start_handshake(arrival);
                     }
@@ -454,7 +454,7 @@ impl Shared {
     }
 
     fn finish(&self, outcome: HandshakeOutcome) {
-        lock(&self.outcomes).push(outcome);
+        self.outcomes.lock().push(outcome);
         (self.wake)();
     }
 

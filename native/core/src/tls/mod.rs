@@ -38,6 +38,7 @@ pub use config::TlsSettings;
 pub(crate) use error_text::describe_failure;
 pub use handshake_pool::Rejected;
 pub(crate) use handshake_pool::{
-    AcceptedConnection, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool, TlsConfigHandle,
+    AcceptedConnection, Admitted, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool,
+    TlsConfigHandle,
 };
 pub(crate) use stream::{HandshakeProgress, TlsStream};

@@ -18,7 +18,7 @@ const STATS_BYTES: usize = 64;
 /// slow.
 pub fn record_request(id: u32, message: &[u8], context: &mut Context) {
     let now = context.now;
-    let budget = KEPT_BYTES_TOTAL_MAX - context.request_prefix_bytes;
+    let kept = context.request_prefix_bytes + context.elsewhere.request_prefix_bytes;
     let is_logged = context.limits.slow_after != u64::MAX;
     let call = context.calls.at(id);
     call.received = now;
@@ -29,7 +29,7 @@ pub fn record_request(id: u32, message: &[u8], context: &mut Context) {
         return;
     }
     let length = message.len().min(REQUEST_BYTES_KEPT);
-    if length <= budget {
+    if kept + length <= KEPT_BYTES_TOTAL_MAX {
         call.request_prefix.extend_from_slice(&message[..length]);
         context.request_prefix_bytes += length;
     }

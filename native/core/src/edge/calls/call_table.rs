@@ -1,26 +1,38 @@
 //! The table of calls in flight, indexed by the call ID that JavaScript returns with each reply.
 //!
-//! An ID combines a slot index and the slot's generation. Slots are reused oldest first, so an ID repeats only after
-//! two million calls. The slot of a call that may still get a reply is held back longer. A late reply to a finished
-//! call therefore never matches another call.
+//! An ID combines the thread's number, a slot index and the slot's generation. Slots are reused oldest first, so an ID
+//! repeats only after two million calls. The slot of a call that may still get a reply is held back longer. A late reply
+//! to a finished call therefore never matches another call.
+//!
+//! One thread may have all of the member's calls, and the bits do not suffice for both a wide index and a wide
+//! generation. So there are two layouts, and a table that needs the second one keeps more slots free:
+//!
+//! ```text
+//! thread (4 bits) | 0 | generation (11 bits) | index (15 bits)
+//! thread (4 bits) | 1 | generation  (6 bits) | index (20 bits)
+//! ```
 
 use super::send_buffer::SendBuffer;
+use crate::edge::batch::{THREAD_SHIFT, id_base};
 use crate::edge::large_requests::Share;
 use std::collections::VecDeque;
 
-const INDEX_BITS: u32 = 20;
-const INDEX_MASK: u32 = (1 << INDEX_BITS) - 1;
-const GENERATION_MAX: u32 = (1 << (31 - INDEX_BITS)) - 1;
+/// Marks an ID with the second layout.
+const WIDE_BIT: u32 = 1 << (THREAD_SHIFT - 1);
+/// Number of slots whose IDs have the first layout.
+const NARROW_SLOTS: usize = 1 << 15;
 /// Maximum number of calls in flight across all connections.
-pub const CALLS_MAX: usize = 1 << INDEX_BITS;
-/// Number of free slots that must accumulate before one is reused.
+pub const CALLS_MAX: usize = 1 << 20;
+/// Number of free slots that must accumulate before one is reused, without and with IDs of the second layout.
 const FREE_SLOTS_MIN: usize = 1024;
-/// Maximum number of quarantined slots. A slot is quarantined if its call ended before JavaScript replied, because the
-/// reply can arrive minutes later.
+const WIDE_FREE_SLOTS_MIN: usize = FREE_SLOTS_MIN * (CALLS_MAX / NARROW_SLOTS);
+/// Maximum number of quarantined slots, in all threads together. A slot is quarantined if its call ended before
+/// JavaScript replied, because the reply can arrive minutes later.
 const QUARANTINED_MAX: usize = 16 << 10;
 /// Maximum capacity that each buffer of a freed call retains. Applies to the first `WARM_SLOTS` slots.
 const BUFFER_BYTES_KEPT: usize = 1024;
-/// Number of slots that retain their buffers when freed, so that a burst of calls leaves only empty slots behind.
+/// Number of slots, in all threads together, that retain their buffers when freed, so that a burst of calls leaves only
+/// empty slots behind.
 const WARM_SLOTS: u32 = 16 << 10;
 /// Estimated fixed memory cost of a call: its slot and its entries in lists.
 const CALL_BYTES: usize = 512;
@@ -202,14 +214,37 @@ impl Call {
 }
 
 struct Slot {
-    generation: u32,
+    /// The ID of the current call or, if the slot is free, of the next one.
+    id: u32,
     used: bool,
     call: Call,
 }
 
-/// A slab of calls with generational IDs.
-#[derive(Default)]
+/// Returns the value of the lowest bit of an ID's generation.
+fn generation_unit(id: u32) -> u32 {
+    (if id & WIDE_BIT == 0 {
+        NARROW_SLOTS
+    } else {
+        CALLS_MAX
+    }) as u32
+}
+
+fn index_of(id: u32) -> u32 {
+    id & (generation_unit(id) - 1)
+}
+
+/// Returns the next ID of the same slot. Generation 0 is skipped, so that no ID is 0.
+fn next_generation(id: u32) -> u32 {
+    let unit = generation_unit(id);
+    let mask = WIDE_BIT - unit;
+    id & !mask | ((id + unit) & mask).max(unit)
+}
+
+/// One thread's slab of calls with generational IDs.
 pub struct CallTable {
+    id_base: u32,
+    warm_slots: u32,
+    quarantined_max: usize,
     slots: Vec<Slot>,
     free: VecDeque<u32>,
     quarantined: VecDeque<u32>,
@@ -217,16 +252,37 @@ pub struct CallTable {
 }
 
 impl CallTable {
+    /// Creates the table of one of `threads` threads.
+    pub fn new(thread: usize, threads: usize) -> CallTable {
+        CallTable {
+            id_base: id_base(thread),
+            warm_slots: WARM_SLOTS / threads as u32,
+            quarantined_max: QUARANTINED_MAX / threads,
+            slots: Vec::new(),
+            free: VecDeque::new(),
+            quarantined: VecDeque::new(),
+            live: 0,
+        }
+    }
+
     /// Returns the number of calls in flight.
     pub fn live(&self) -> usize {
         self.live
     }
 
-    /// Allocates an empty call and returns it with its ID, which is never 0. Returns `None` if the table is full.
-    pub fn insert(&mut self) -> Option<(u32, &mut Call)> {
-        let index = if self.free.len() < FREE_SLOTS_MIN && self.slots.len() < CALLS_MAX {
+    /// Allocates an empty call and returns it with its ID, which is never 0. Returns `None` if the member has too many
+    /// calls, including the given number on other threads.
+    pub fn insert(&mut self, calls_elsewhere: usize) -> Option<(u32, &mut Call)> {
+        if self.live + calls_elsewhere >= CALLS_MAX {
+            return None;
+        }
+        let (layout, free_min) = match self.slots.len() {
+            ..NARROW_SLOTS => (0, FREE_SLOTS_MIN),
+            _ => (WIDE_BIT, WIDE_FREE_SLOTS_MIN),
+        };
+        let index = if self.free.len() < free_min && self.slots.len() < CALLS_MAX {
             self.slots.push(Slot {
-                generation: 1,
+                id: next_generation(self.id_base | layout | self.slots.len() as u32),
                 used: false,
                 call: Call::default(),
             });
@@ -238,13 +294,13 @@ impl CallTable {
         let slot = &mut self.slots[index];
         slot.used = true;
         self.live += 1;
-        Some((slot.generation << INDEX_BITS | index as u32, &mut slot.call))
+        Some((slot.id, &mut slot.call))
     }
 
     /// Returns the call with this ID, or `None` if it has ended.
     pub fn get(&mut self, id: u32) -> Option<&mut Call> {
-        let slot = self.slots.get_mut((id & INDEX_MASK) as usize)?;
-        (slot.used && slot.generation == id >> INDEX_BITS).then_some(&mut slot.call)
+        let slot = self.slots.get_mut(index_of(id) as usize)?;
+        (slot.used && slot.id == id).then_some(&mut slot.call)
     }
 
     /// Returns the call with this ID. Panics if it has ended.
@@ -255,23 +311,20 @@ impl CallTable {
 
     /// Frees the call's slot.
     pub fn remove(&mut self, id: u32) {
-        let index = id & INDEX_MASK;
+        let index = index_of(id);
         let slot = &mut self.slots[index as usize];
-        assert!(
-            slot.used && slot.generation == id >> INDEX_BITS,
-            "call was already freed"
-        );
+        assert!(slot.used && slot.id == id, "call was already freed");
         slot.used = false;
-        slot.generation = slot.generation % GENERATION_MAX + 1;
+        slot.id = next_generation(id);
         let may_get_late_reply = slot.call.dispatched && slot.call.kind == MethodKind::Unary;
-        let is_warm = index < WARM_SLOTS;
+        let is_warm = index < self.warm_slots;
         slot.call.clear(if is_warm { BUFFER_BYTES_KEPT } else { 0 });
         self.live -= 1;
         if !may_get_late_reply {
             return self.free.push_back(index);
         }
         self.quarantined.push_back(index);
-        if self.quarantined.len() > QUARANTINED_MAX {
+        if self.quarantined.len() > self.quarantined_max {
             self.free.extend(self.quarantined.pop_front());
         }
     }
@@ -283,8 +336,8 @@ mod tests {
 
     #[test]
     fn does_not_reuse_an_id_within_a_million_calls() {
-        let mut table = CallTable::default();
-        let (first, call) = table.insert().expect("capacity");
+        let mut table = CallTable::new(0, 1);
+        let (first, call) = table.insert(0).expect("capacity");
         call.stream = 1;
         assert_ne!(first, 0);
         assert_eq!(first >> 31, 0);
@@ -292,7 +345,7 @@ mod tests {
         assert!(table.get(first).is_none());
         let mut seen = std::collections::HashSet::from([first]);
         for _ in 0..1_000_000 {
-            let (id, _) = table.insert().expect("capacity");
+            let (id, _) = table.insert(0).expect("capacity");
             assert!(seen.insert(id), "an ID was reused too soon");
             table.remove(id);
         }
@@ -301,13 +354,30 @@ mod tests {
     }
 
     #[test]
+    fn a_large_table_keeps_ids_distinct_and_on_its_thread() {
+        let mut table = CallTable::new(15, 16);
+        for _ in 0..NARROW_SLOTS {
+            table.insert(0).expect("capacity");
+        }
+        let mut seen = std::collections::HashSet::new();
+        // This passes the point at which generations wrap around.
+        for count in 0..2_200_000 {
+            let (id, _) = table.insert(0).expect("capacity");
+            assert_eq!(crate::edge::batch::thread_of(id), 15);
+            assert!(id % 64 != 0 || seen.insert(id) || count > 2_000_000);
+            table.remove(id);
+        }
+        assert!(table.insert(CALLS_MAX - NARROW_SLOTS).is_none());
+    }
+
+    #[test]
     fn quarantines_the_slot_of_a_call_that_may_get_a_late_reply() {
-        let mut table = CallTable::default();
+        let mut table = CallTable::new(0, 1);
         let mut cancel_call = || {
-            let (id, call) = table.insert().expect("capacity");
+            let (id, call) = table.insert(0).expect("capacity");
             call.dispatched = true;
             table.remove(id);
-            id & INDEX_MASK
+            index_of(id)
         };
         let first = cancel_call();
         assert!((0..QUARANTINED_MAX).all(|_| cancel_call() != first));
@@ -319,15 +389,15 @@ mod tests {
 
     #[test]
     fn resets_all_state_of_a_freed_call() {
-        let mut table = CallTable::default();
-        let (id, call) = table.insert().expect("capacity");
+        let mut table = CallTable::new(0, 1);
+        let (id, call) = table.insert(0).expect("capacity");
         call.pending.extend(&[1; 4096]);
         call.parts.extend(&[1; 4096]);
         call.metadata.extend_from_slice(b"token");
         (call.kind, call.dispatched) = (MethodKind::Bidi, true);
         table.remove(id);
         for _ in 0..=FREE_SLOTS_MIN {
-            let (id, call) = table.insert().expect("capacity");
+            let (id, call) = table.insert(0).expect("capacity");
             assert!(call.pending.is_empty() && call.metadata.is_empty() && !call.dispatched);
             assert!(call.parts.is_empty());
             assert!(call.pending.capacity() <= BUFFER_BYTES_KEPT);
@@ -337,10 +407,10 @@ mod tests {
 
     #[test]
     fn releases_buffers_after_a_burst_of_calls() {
-        let mut table = CallTable::default();
+        let mut table = CallTable::new(0, 1);
         let ids: Vec<u32> = (0..4 * WARM_SLOTS)
             .map(|_| {
-                let (id, call) = table.insert().expect("capacity");
+                let (id, call) = table.insert(0).expect("capacity");
                 call.metadata.extend_from_slice(&[1; 900]);
                 id
             })
@@ -355,11 +425,11 @@ mod tests {
 
     #[test]
     fn the_table_is_bounded() {
-        let mut table = CallTable::default();
+        let mut table = CallTable::new(0, 1);
         for _ in 0..CALLS_MAX {
-            assert!(table.insert().is_some());
+            assert!(table.insert(0).is_some());
         }
-        assert!(table.insert().is_none());
+        assert!(table.insert(0).is_none());
         assert_eq!(table.live(), CALLS_MAX);
     }
 }

@@ -1,4 +1,4 @@
-//! The state that all connections share. Only the edge thread accesses them.
+//! The state that the connections of one edge thread share.
 
 use super::call_table::{Call, CallTable, MethodKind};
 use super::deadlines::Deadlines;
@@ -8,10 +8,13 @@ use crate::audit::Lines;
 use crate::edge::batch::{CallRecord, call_kind};
 use crate::edge::counters::Counters;
 use crate::edge::large_requests::LargeRequests;
+use crate::edge::shared::Shared;
+use crate::edge::usage::Usage;
 use crate::edge::wire::header_field::Paths;
 use crate::edge::wire::request_headers::RequestHead;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// An RPC method that the edge serves.
@@ -25,7 +28,7 @@ pub struct Method {
     pub blocking: bool,
 }
 
-/// The state that all connections share, passed to every `Connection` method that needs it.
+/// The state that a thread's connections share, passed to every `Connection` method that needs it.
 pub struct Context {
     pub limits: Limits,
     pub methods: Vec<Method>,
@@ -39,8 +42,8 @@ pub struct Context {
     /// Audit lines buffered in this loop iteration.
     pub audit: Option<Lines>,
     pub load: Option<LoadSampler>,
-    /// The number most recently assigned to an auth token.
-    pub last_token_number: u32,
+    /// The number most recently assigned to an auth token, by any thread.
+    pub last_token_number: Arc<AtomicU32>,
     /// State of the random number generator for sampling.
     pub prng: u64,
     /// Call records produced in this loop iteration.
@@ -49,7 +52,9 @@ pub struct Context {
     pub relayed: Vec<u32>,
     /// Headers of the request that is being parsed.
     pub head: RequestHead,
-    /// Unsent reply bytes across all connections.
+    /// What the other threads use of the member's limits.
+    pub elsewhere: Usage,
+    /// Unsent reply bytes of this thread's connections.
     pub pending_bytes: usize,
     /// Total size of all calls' `request_prefix`.
     pub request_prefix_bytes: usize,
@@ -62,19 +67,22 @@ pub struct Context {
 }
 
 impl Context {
-    pub fn new(limits: Limits, methods: Vec<Method>, counters: Arc<Counters>) -> Context {
+    pub fn new(limits: Limits, methods: Vec<Method>, shared: &Shared, thread: usize) -> Context {
         Context {
-            load: limits.samples_load.then(|| LoadSampler::new(methods.len())),
-            large_requests: LargeRequests::new(limits.large_request_bytes_max),
+            load: limits
+                .samples_load
+                .then(|| LoadSampler::new(methods.len(), shared.method_costs.clone())),
+            large_requests: LargeRequests::new(shared.large_requests.clone(), thread),
+            counters: Arc::new(Counters::new(methods.len())),
             limits,
             paths: Paths::new(methods.iter().map(|method| method.path.as_str())),
             methods,
-            calls: CallTable::default(),
+            calls: CallTable::new(thread, shared.threads()),
             deadlines: Deadlines::default(),
             orphans: HashMap::new(),
-            counters,
             audit: None,
-            last_token_number: 0,
+            last_token_number: shared.last_token_number.clone(),
+            elsewhere: Usage::default(),
             prng: seed(),
             records: Vec::new(),
             relayed: Vec::new(),
@@ -85,6 +93,11 @@ impl Context {
             handshake_delay: 0,
             now: 0,
         }
+    }
+
+    /// Returns whether the unsent replies of all threads have reached their limit.
+    pub fn is_under_pressure(&self) -> bool {
+        self.pending_bytes + self.elsewhere.pending_bytes >= self.limits.pending_bytes_total_max
     }
 
     /// Appends a record about a call. `connection` is the connection ID that JavaScript sees.

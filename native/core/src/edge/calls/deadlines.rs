@@ -47,8 +47,8 @@ mod tests {
 
     #[test]
     fn expires_calls_in_order_and_skips_ended_ones() {
-        let mut calls = CallTable::default();
-        let ids = [30, 10, 20].map(|at| (at, calls.insert().expect("capacity").0));
+        let mut calls = CallTable::new(0, 1);
+        let ids = [30, 10, 20].map(|at| (at, calls.insert(0).expect("capacity").0));
         let mut deadlines = Deadlines::default();
         for (at, id) in ids {
             deadlines.add(at, id, &mut calls);
@@ -65,10 +65,10 @@ mod tests {
 
     #[test]
     fn ended_calls_do_not_pile_up() {
-        let mut calls = CallTable::default();
+        let mut calls = CallTable::new(0, 1);
         let mut deadlines = Deadlines::default();
         for at in 0..100_000 {
-            let id = calls.insert().expect("capacity").0;
+            let id = calls.insert(0).expect("capacity").0;
             deadlines.add(3_600_000_000 + at, id, &mut calls);
             calls.remove(id);
         }

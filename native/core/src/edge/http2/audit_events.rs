@@ -25,6 +25,8 @@ impl Connection {
             return;
         };
         let call = context.calls.at(id);
+        let bytes_max =
+            SUMMARY_BYTES_TOTAL_MAX.saturating_sub(context.elsewhere.audit_summary_bytes);
         let before = call.audit_summaries.len();
         let is_audited = lines
             .policy()
@@ -32,7 +34,7 @@ impl Connection {
         let is_stream = call.kind.client_streams();
         if !is_stream {
             call.is_audit_done = !is_audited;
-            if context.audit_summary_bytes + call.audit_summaries.len() > SUMMARY_BYTES_TOTAL_MAX {
+            if context.audit_summary_bytes + call.audit_summaries.len() > bytes_max {
                 call.audit_summaries = Vec::new();
             }
         } else if is_audited {
@@ -40,7 +42,7 @@ impl Connection {
         }
         context.audit_summary_bytes += call.audit_summaries.len() - before;
         let may_wait = call.audit_summaries.len() < STREAM_SUMMARY_BYTES_MAX
-            && context.audit_summary_bytes <= SUMMARY_BYTES_TOTAL_MAX
+            && context.audit_summary_bytes <= bytes_max
             && !token_of(&call.metadata).is_empty();
         if is_stream && !may_wait {
             self.audit_stream_messages(id, context);

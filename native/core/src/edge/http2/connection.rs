@@ -594,8 +594,7 @@ impl Connection {
     /// Returns whether the client has read too little of its replies for too long while reply memory is scarce.
     pub fn is_stalled(&mut self, context: &Context) -> bool {
         let limits = &context.limits;
-        let is_under_pressure = context.pending_bytes >= limits.pending_bytes_total_max;
-        if !is_under_pressure
+        if !context.is_under_pressure()
             || self.pending_bytes < limits.stall_bytes_min
             || self.progress_bytes >= limits.stall_bytes_min
         {

@@ -91,7 +91,7 @@ impl Connection {
             return self.reset(stream, Reason::RefusedStream, context);
         }
         let text = request_text(head, context, ends_stream);
-        let Some((id, call)) = context.calls.insert() else {
+        let Some((id, call)) = context.calls.insert(context.elsewhere.calls) else {
             return self.reset(stream, Reason::RefusedStream, context);
         };
         call.connection = self.slot;

@@ -293,8 +293,7 @@ impl Connection {
 
     fn may_dispatch(&self, context: &Context) -> bool {
         let limits = &context.limits;
-        let is_under_pressure = context.pending_bytes >= limits.pending_bytes_total_max;
-        let pending_max = if is_under_pressure {
+        let pending_max = if context.is_under_pressure() {
             limits.writable_bytes
         } else if self.pacer.is_client_reading(context.now) {
             limits.reading_pending_bytes_max

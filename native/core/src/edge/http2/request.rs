@@ -12,6 +12,7 @@ use crate::edge::wire::grpc::{self, code};
 use crate::edge::wire::header_field::{Coding, UNKNOWN_METHOD};
 use crate::edge::wire::hpack::DecodeError;
 use crate::edge::wire::request_headers::{HeadSink, RequestHead, TokenSource};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The way in which a request is rejected before it becomes a call.
 enum Rejection {
@@ -189,7 +190,7 @@ impl Connection {
         if self.overhead_bytes >= context.limits.overhead_bytes_max {
             return self.reject(stream, Reason::RefusedStream, context);
         }
-        let Some((id, call)) = context.calls.insert() else {
+        let Some((id, call)) = context.calls.insert(context.elsewhere.calls) else {
             return self.reject(stream, Reason::RefusedStream, context);
         };
         let head = &context.head;
@@ -208,9 +209,9 @@ impl Connection {
                 self.token.clone_from(&head.token);
                 // Numbers are never reused, because a reused number would identify another user's token. Once they run
                 // out, tokens get 0.
-                let next = context.last_token_number.checked_add(1);
-                context.last_token_number = next.unwrap_or(u32::MAX);
-                self.token_number = next.unwrap_or(0);
+                let last = (context.last_token_number)
+                    .fetch_update(Relaxed, Relaxed, |last| last.checked_add(1));
+                self.token_number = last.map_or(0, |last| last + 1);
             }
             let number = self.token_number.to_le_bytes();
             put_metadata(&mut call.metadata, tag::TOKEN_NUMBER, &number);

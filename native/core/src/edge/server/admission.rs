@@ -1,4 +1,7 @@
-//! Accepts client connections, within a budget of file descriptors.
+//! Accepts client connections, within a budget of file descriptors, and assigns them to the edge threads.
+//!
+//! One thread accepts for all, so the budget needs no lock. A connection goes to the thread that has the fewest, and
+//! stays there. Their current load would be a poor guide, because most clients connect long before they are busy.
 //!
 //! The process reserves some descriptors for its own files, because the member exits if the WAL cannot open its next
 //! segment. As in etcd, clients beyond the limit wait in the listen backlog until other clients disconnect.
@@ -10,11 +13,13 @@
 //! So whatever the clients of one address do, an operator or a probe can still connect to another.
 
 use super::config::Tls;
-use super::state::{Client, Server};
+use super::state::{ACCEPTOR, Client, Server};
 use crate::edge::batch::{call_kind, put_metadata, tag};
 use crate::edge::http1::splice::Side;
+use crate::edge::inbox::Notice;
 use crate::edge::socket::Socket;
-use crate::tls::{AcceptedConnection, HandshakeOutcome, HandshakePool, Rejected};
+use crate::tls::{AcceptedConnection, Admitted, HandshakeOutcome, HandshakePool, Rejected};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Maximum number of connections accepted from a listener at a time. The rest are accepted on the next retry.
 const ACCEPTS_MAX: usize = 256;
@@ -43,7 +48,7 @@ impl Server {
 
     /// Returns whether a client may connect to the HTTP server through a Unix socket, and not only through a channel.
     pub(super) fn has_http_socket(&self) -> bool {
-        self.live_clients() - self.http2_clients <= self.http_sockets_max()
+        self.live_clients() - self.http2_clients <= self.http_sockets_max() / self.shared.threads()
     }
 
     /// Returns the pool that has a descriptor for another client of this listener, if any.
@@ -54,7 +59,7 @@ impl Server {
             .clamp(RESERVE_MIN, RESERVE_MAX)
             .min(budget / 2 / listeners);
         let handshaking = self.handshakes.as_ref().map_or(0, |pool| pool.pending);
-        let used = self.live_clients() - self.relays.len() + handshaking;
+        let used = self.assigned.iter().sum::<usize>() + handshaking;
         let reserved: usize = self.reserve_used.iter().map(|used| reserve - used).sum();
         if used + reserved < budget {
             return Some(Pool::Shared);
@@ -64,12 +69,12 @@ impl Server {
 
     /// Returns a closed connection's descriptor to its listener's reserve, or else to any reserve that is not full.
     /// Resumes accepting if the limit had been reached.
-    pub(super) fn release_descriptor(&mut self, listener: usize) {
+    fn release_descriptor(&mut self, listener: usize) {
         let (before, from_own) = self.reserve_used.split_at_mut(listener);
         if let Some(used) = from_own.iter_mut().chain(before).find(|used| **used > 0) {
             *used -= 1;
         }
-        if std::mem::take(&mut self.at_descriptor_limit) {
+        if self.shared.at_descriptor_limit.swap(false, Relaxed) {
             self.retry_at = Some(self.context.now);
         }
     }
@@ -80,7 +85,7 @@ impl Server {
 
     pub(super) fn update_connection_count(&self) {
         let connections = self.live_clients() - self.relays.len();
-        self.shared.counters.set_connections(connections);
+        self.context.counters.set_connections(connections);
     }
 
     /// When the retry time has come, retries the accepts and connects that failed for lack of descriptors or backlog
@@ -108,7 +113,7 @@ impl Server {
         }
         for _ in 0..ACCEPTS_MAX {
             let Some(pool) = self.available_pool(index) else {
-                self.at_descriptor_limit = true;
+                self.shared.at_descriptor_limit.store(true, Relaxed);
                 return;
             };
             match self.listeners[index].as_ref().expect("listening").accept() {
@@ -139,7 +144,12 @@ impl Server {
                     checks_host: self.listener_configs[listener].checks_hosts,
                 })
             }
-            _ => self.admit(listener, socket, remote, String::new()),
+            _ => self.assign(Admitted {
+                socket,
+                remote,
+                listener,
+                common_name: String::new(),
+            }),
         }
     }
 
@@ -149,12 +159,7 @@ impl Server {
         for outcome in outcomes.into_iter().flatten() {
             match outcome {
                 HandshakeOutcome::Admitted(client) if self.is_listening(client.listener) => {
-                    self.admit(
-                        client.listener,
-                        client.socket,
-                        client.remote,
-                        client.common_name,
-                    );
+                    self.assign(client);
                 }
                 HandshakeOutcome::Admitted(client) => self.release_descriptor(client.listener),
                 HandshakeOutcome::Closed { listener } => self.release_descriptor(listener),
@@ -193,13 +198,58 @@ impl Server {
         })
     }
 
-    fn admit(&mut self, listener: usize, mut socket: Socket, remote: String, common_name: String) {
+    /// Passes a connection to the thread that has the fewest. Such threads take turns, which spreads short connections.
+    pub(super) fn assign(&mut self, client: Admitted) {
+        let count = self.assigned.len();
+        let threads = (1..=count).map(|step| (self.last_assigned + step) % count);
+        let thread = threads
+            .min_by_key(|&thread| self.assigned[thread])
+            .expect("at least one thread");
+        self.assigned[thread] += 1;
+        self.last_assigned = thread;
+        self.notify(thread, Notice::Serve(client));
+    }
+
+    /// Called after a connection's socket has been closed.
+    pub(super) fn report_closed(&mut self, listener: usize) {
+        let thread = self.thread;
+        self.notify(ACCEPTOR, Notice::Closed { thread, listener });
+    }
+
+    pub(super) fn notify(&mut self, thread: usize, notice: Notice) {
+        if thread == self.thread {
+            self.handle_notice(notice);
+        } else {
+            self.shared.notify(thread, notice);
+        }
+    }
+
+    pub(super) fn handle_notice(&mut self, notice: Notice) {
+        match notice {
+            Notice::Serve(client) => self.admit(client),
+            Notice::Offline => self.drop_offline_clients(),
+            Notice::Shutdown { grace_ms } => self.requested_grace_ms = Some(grace_ms),
+            Notice::Closed { thread, listener } => {
+                self.assigned[thread] -= 1;
+                self.release_descriptor(listener);
+            }
+        }
+    }
+
+    fn admit(&mut self, client: Admitted) {
+        let Admitted {
+            mut socket,
+            remote,
+            listener,
+            common_name,
+        } = client;
         let slot = self.allocate_slot();
         if socket
             .register(&self.registry, self.token(slot, Side::Client))
             .is_err()
         {
-            self.release_descriptor(listener);
+            drop(socket);
+            self.report_closed(listener);
             return self.free.push(slot);
         }
         // Data that arrived with the end of the TLS handshake is already buffered, so no poll event will announce it.
@@ -222,18 +272,16 @@ mod tests {
     use crate::edge::http2::connection::Connection;
     use crate::edge::server::event_loop::PREFACE_TIMEOUT_US;
     use crate::edge::server::state::ClientState;
-    use crate::edge::server::tests::server;
-    use mio::net::UnixStream;
+    use crate::edge::server::tests::{connect, server};
 
     #[test]
     fn keeps_a_silent_client_until_the_descriptor_limit_is_reached() {
         let mut server = server().0;
-        let (_client, socket) = UnixStream::pair().expect("a pair");
-        server.admit(0, Socket::Unix(socket), "@".into(), String::new());
+        let _client = connect(&mut server);
         server.context.now += 10 * PREFACE_TIMEOUT_US;
         server.tick();
         assert_eq!(server.live_clients(), 1);
-        server.at_descriptor_limit = true;
+        server.shared.at_descriptor_limit.store(true, Relaxed);
         server.tick();
         assert_eq!(server.live_clients(), 0);
     }
@@ -241,8 +289,7 @@ mod tests {
     #[test]
     fn skips_connection_ids_in_use_after_wraparound() {
         let mut server = server().0;
-        let (_client, socket) = UnixStream::pair().expect("a pair");
-        server.admit(0, Socket::Unix(socket), "@".into(), String::new());
+        let _client = connect(&mut server);
         let open = Connection::new(0, server.new_connection_id(), &server.context);
         server.clients[0].as_mut().expect("admitted").state = ClientState::Http2(Box::new(open));
         server.next_connection = u32::MAX;

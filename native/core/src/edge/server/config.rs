@@ -4,6 +4,7 @@ use crate::edge::socket::Address;
 use std::path::PathBuf;
 
 /// Configuration of one client listener.
+#[derive(Clone)]
 pub struct ListenerConfig {
     pub address: Address,
     /// Whether other processes may listen on the same address (SO_REUSEPORT).
@@ -20,6 +21,7 @@ pub struct ListenerConfig {
 }
 
 /// A server that responds to health probes while the HTTP server is not listening.
+#[derive(Clone)]
 pub struct ProbeConfig {
     pub socket_path: PathBuf,
     /// It receives the GET requests for these paths and their subpaths.

@@ -1,4 +1,4 @@
-//! Runs the edge's iterations: on the edge thread whenever it has events, and on a JavaScript thread for a small reply
+//! Runs an edge thread's iterations: on that thread whenever it has events, and on the sender's thread for a small reply
 //! while the edge thread is asleep. Writing that reply directly is faster than waking the edge thread to do it.
 //!
 //! Each iteration accepts, reads and parses, passes the new calls to JavaScript with at most one wake-up, delivers the
@@ -7,14 +7,18 @@
 //!
 //! The `Server` is behind a mutex, which the edge thread releases only while it waits for events.
 
-use super::state::{ClientState, Server, Target, mark};
+use super::state::{ACCEPTOR, ClientState, Server, Target, mark};
 use crate::edge::calls::load_sampler::LoadSampler;
 use crate::edge::http1::splice::Side;
 use crate::edge::http2::keepalive::TickAction;
-use crate::edge::shared::{self, DirectWriter};
+use crate::edge::inbox::Notice;
+use crate::edge::shared::DirectWriter;
+use crate::edge::usage::Usage;
+use crate::sync::lock;
 use mio::event::Event;
 use mio::{Events, Poll};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::Ordering::{Relaxed, Release};
+use std::sync::{Mutex, Weak};
 use std::time::Duration;
 
 const EVENTS_MAX: usize = 1024;
@@ -32,15 +36,14 @@ const TICK_MIN_US: u64 = 10_000;
 const EXPIRED_MAX: usize = 1024;
 
 /// Runs the event loop until a requested shutdown has completed.
-pub fn run(mutex: &Arc<Mutex<Server>>, mut poll: Poll) {
-    let lock = || mutex.lock().unwrap_or_else(PoisonError::into_inner);
-    let shared = lock().shared.clone();
-    shared.set_direct_writer(direct_writer(mutex));
+pub fn run(mutex: &Mutex<Server>, mut poll: Poll) {
+    let mut server = lock(mutex);
+    let doorbell = &server.shared.doorbells.clone()[server.thread];
     let mut events = Events::with_capacity(EVENTS_MAX);
-    let mut server = lock();
     while !server.is_shutdown_complete() {
         let timeout = server.timeout();
-        let may_sleep = !server.is_busy() && timeout != Some(Duration::ZERO) && shared.may_sleep();
+        let may_sleep =
+            !server.is_busy() && timeout != Some(Duration::ZERO) && doorbell.may_sleep();
         drop(server);
         let timeout = if may_sleep {
             timeout
@@ -54,26 +57,24 @@ pub fn run(mutex: &Arc<Mutex<Server>>, mut poll: Poll) {
             );
             events.clear();
         }
-        shared.mark_awake();
-        server = lock();
+        doorbell.mark_awake();
+        server = lock(mutex);
         server.iterate(&events);
     }
     server.cancel_remaining_calls();
-    shared::clear_current(&shared);
 }
 
-/// Returns the function for `Shared::set_direct_writer`.
-fn direct_writer(mutex: &Arc<Mutex<Server>>) -> DirectWriter {
-    let weak = Arc::downgrade(mutex);
-    Box::new(move |shared| {
-        let Some(mutex) = weak.upgrade() else {
+/// Returns the function for `Shared::direct_writer`.
+pub fn direct_writer(servers: Vec<Weak<Mutex<Server>>>) -> DirectWriter {
+    Box::new(move |thread| {
+        let Some(mutex) = servers[thread].upgrade() else {
             return false;
         };
         let Ok(mut server) = mutex.try_lock() else {
             return false;
         };
         // Only the edge thread sees a shutdown through, and a sleeping one has no other work that this could disturb.
-        if !shared.is_asleep() || server.close_at.is_some() {
+        if !server.shared.doorbells[thread].is_asleep() || server.close_at.is_some() {
             return false;
         }
         let next_timer = server.next_timer();
@@ -86,8 +87,8 @@ fn direct_writer(mutex: &Arc<Mutex<Server>>) -> DirectWriter {
 
 impl Server {
     /// Runs one iteration of the event loop.
-    fn iterate(&mut self, events: &Events) {
-        self.update_clock();
+    pub(super) fn iterate(&mut self, events: &Events) {
+        self.refresh();
         for event in events {
             self.handle_event(event);
         }
@@ -104,7 +105,7 @@ impl Server {
 
     /// Delivers and writes the queued replies between two iterations.
     fn write_replies(&mut self) {
-        self.update_clock();
+        self.refresh();
         self.deliver_replies();
         self.write_output();
     }
@@ -114,18 +115,28 @@ impl Server {
         // A client that has received its response must see gauges that no longer count the call.
         self.update_gauges();
         self.flush_records();
+        if self.shared.threads() > 1 {
+            // The client's next request may reach another thread, whose audit line must not come first.
+            self.submit_audit_lines();
+        }
         self.write_all();
         self.relay();
         self.update_gauges();
+        self.submit_audit_lines();
+    }
+
+    fn submit_audit_lines(&mut self) {
         if let Some(lines) = &mut self.context.audit {
             lines.submit();
         }
     }
 
-    fn update_clock(&mut self) {
-        self.context.now = self.clock_offset + self.started.elapsed().as_micros() as u64;
-        self.context.limits.slow_after = self.shared.slow_after();
-        self.context.handshake_delay = self.shared.handshake_delay();
+    /// Reads the clock, and the state that other threads change.
+    fn refresh(&mut self) {
+        self.context.now = self.shared.now();
+        self.context.limits.slow_after = self.shared.slow_after.load(Relaxed);
+        self.context.handshake_delay = self.shared.handshake_delay.load(Relaxed);
+        self.update_gauges();
     }
 
     /// Cancels the calls that outlasted the grace period of a shutdown, because they still need their audit lines.
@@ -144,11 +155,8 @@ impl Server {
 
     /// Returns whether work is pending, so that the loop must not block.
     pub(super) fn is_busy(&self) -> bool {
-        let can_read = !self.readable.is_empty() && self.shared.may_read();
-        can_read
-            || self.context.large_requests.is_turn_due()
-            || !self.dirty.is_empty()
-            || self.bulk_start < self.bulk.len()
+        let can_read = !self.readable.is_empty() && !self.read_gate.is_closed();
+        can_read || !self.dirty.is_empty() || self.bulk.is_some()
     }
 
     /// Returns the time of the next timer, or `None` if there is none.
@@ -159,6 +167,7 @@ impl Server {
             self.context.deadlines.next(),
             self.context.load.as_ref().and_then(LoadSampler::due_at),
             self.retry_at,
+            self.wake_at,
             self.delayed_handshakes.front().map(|&(at, _)| at),
             self.close_at,
         ];
@@ -168,8 +177,7 @@ impl Server {
     /// Returns the time until the next timer, or `None` if there is none.
     fn timeout(&self) -> Option<Duration> {
         let at = self.next_timer()?;
-        let now = self.clock_offset + self.started.elapsed().as_micros() as u64;
-        Some(Duration::from_micros(at.saturating_sub(now)))
+        Some(Duration::from_micros(at.saturating_sub(self.shared.now())))
     }
 
     fn handle_event(&mut self, event: &Event) {
@@ -213,8 +221,11 @@ impl Server {
             self.mark_dirty(slot);
         }
         self.resume_handshakes();
+        if self.wake_at.take_if(|at| *at <= now).is_some() {
+            self.shared.calls.records.wake_if_due();
+        }
         if self.close_at.is_none()
-            && let Some(grace) = self.shared.closing()
+            && let Some(grace) = self.requested_grace_ms
         {
             self.start_shutdown(grace);
         }
@@ -225,10 +236,22 @@ impl Server {
         }
     }
 
-    fn update_gauges(&self) {
-        let counters = &self.context.counters;
-        counters.set_calls(self.context.calls.live());
-        counters.set_pending(self.context.pending_bytes + self.bulk.len() - self.bulk_start);
+    fn update_gauges(&mut self) {
+        let context = &mut self.context;
+        context.counters.set_calls(context.calls.live());
+        let usage = Usage {
+            calls: context.calls.live(),
+            relays: self.relays.len(),
+            pending_bytes: context.pending_bytes,
+            http_bytes: self.http_bytes,
+            request_prefix_bytes: context.request_prefix_bytes,
+            audit_summary_bytes: context.audit_summary_bytes,
+        };
+        context.elsewhere = self.shared.usage.exchange(self.usage, usage);
+        self.usage = usage;
+        if let bytes @ 1.. = std::mem::take(&mut self.delivered_bytes) {
+            self.shared.queued_reply_bytes.fetch_sub(bytes, Release);
+        }
     }
 
     pub(super) fn tick(&mut self) {
@@ -244,7 +267,7 @@ impl Server {
             let should_close = match &mut client.state {
                 ClientState::Unknown(head) => {
                     now >= client.since + PREFACE_TIMEOUT_US
-                        && (!head.is_empty() || self.at_descriptor_limit)
+                        && (!head.is_empty() || self.shared.at_descriptor_limit.load(Relaxed))
                 }
                 ClientState::Lingering { since, .. } => now >= *since + LINGER_US,
                 ClientState::Http1(splice) => is_second && !splice.on_second_tick(),
@@ -264,9 +287,14 @@ impl Server {
         }
     }
 
-    fn start_shutdown(&mut self, grace: u64) {
-        self.close_at = Some(self.context.now + grace * 1000);
+    fn start_shutdown(&mut self, grace_ms: u64) {
+        self.close_at = Some(self.context.now + grace_ms * 1000);
         self.listeners.clear();
+        if self.thread == ACCEPTOR {
+            for thread in ACCEPTOR + 1..self.shared.threads() {
+                self.shared.notify(thread, Notice::Shutdown { grace_ms });
+            }
+        }
         for slot in 0..self.clients.len() as u32 {
             let Some(client) = self.clients[slot as usize].as_mut() else {
                 continue;

@@ -1,6 +1,7 @@
 //! Takes the client listeners offline and brings them back, while the metrics listeners keep serving.
 
 use super::state::Server;
+use crate::edge::inbox::Notice;
 use crate::edge::socket::{ListenError, Listener};
 use mio::Token;
 
@@ -15,9 +16,15 @@ impl Server {
                 config.address = address;
             }
         }
+        for thread in 0..self.shared.threads() {
+            self.notify(thread, Notice::Offline);
+        }
+    }
+
+    pub(super) fn drop_offline_clients(&mut self) {
         for slot in 0..self.clients.len() {
             if let Some(client) = &self.clients[slot]
-                && !self.is_listening(client.listener)
+                && !self.listener_configs[client.listener].is_metrics
             {
                 self.drop_client(slot as u32);
             }

@@ -31,7 +31,8 @@ impl Server {
 
     fn start_relay(&mut self, id: u32) {
         // A relayed request needs no descriptor, but as much memory as a connection.
-        if self.relays.len() >= self.context.limits.descriptors_max {
+        if self.relays.len() + self.context.elsewhere.relays >= self.context.limits.descriptors_max
+        {
             return self.reset_call(id, Reason::RefusedStream);
         }
         let call = self.context.calls.at(id);

@@ -2,30 +2,34 @@
 //! replies and a bounded amount of bulk replies.
 
 use super::state::{ClientState, LIVE, Server, mark};
-use crate::edge::batch::{REPLY_HEADER_BYTES, ReplyRecord, reply_kind};
+use crate::edge::batch::{REPLY_HEADER_BYTES, ReplyRecord, id_base, reply_kind, thread_of};
 use crate::edge::calls::call_stats::add_response_stats;
+use std::sync::Arc;
 
 /// Limits on the bulk replies delivered per loop iteration: bytes, and (below) connections, each of which costs a
 /// system call. This is about 2 ms of work, which bounds the delay for priority replies and new requests.
 const BULK_BYTES_MAX: usize = 1 << 20;
 const BULK_CONNECTIONS_MAX: usize = 256;
-/// Maximum capacity that the reply buffer retains after a large batch.
-const REPLY_BYTES_KEPT: usize = 4 << 20;
 
 impl Server {
-    /// Delivers the queued replies to their connections: all priority replies, and then a chunk of the bulk replies.
+    /// Handles the inbox: its notices, all priority replies, and then a chunk of the bulk replies.
     pub(super) fn deliver_replies(&mut self) {
-        let mut replies = std::mem::take(&mut self.replies);
-        self.shared.take_replies(&mut replies);
-        self.prefetch_audit_data(&replies);
-        let consumed = self.deliver_records(&replies, usize::MAX, usize::MAX);
-        assert!(consumed == replies.len(), "truncated reply batch");
-        self.deliver_bulk();
-        replies.clear();
-        if replies.capacity() > REPLY_BYTES_KEPT {
-            replies = Vec::new();
+        let mut batches = std::mem::take(&mut self.replies);
+        let mut inbox = self.shared.inboxes[self.thread].lock();
+        std::mem::swap(&mut batches, &mut inbox.priority);
+        let notices = std::mem::take(&mut inbox.notices);
+        drop(inbox);
+        // Notices go first, so that a member that has gone offline does not respond.
+        for notice in notices {
+            self.handle_notice(notice);
         }
-        self.replies = replies;
+        let mut unlimited = usize::MAX;
+        for batch in batches.drain(..) {
+            self.prefetch_audit_data(&batch);
+            self.deliver_records(&batch, 0, &mut unlimited, usize::MAX);
+        }
+        self.replies = batches;
+        self.deliver_bulk();
     }
 
     /// Prefetches the data for these replies' audit lines into the CPU cache. Doing this in one loop lets the cache
@@ -53,27 +57,25 @@ impl Server {
     fn deliver_bulk(&mut self) {
         let dirty_max = self.dirty.len() + BULK_CONNECTIONS_MAX;
         let mut budget = BULK_BYTES_MAX;
-        loop {
-            // Dequeue the next batch before checking the budget. `is_busy` must see any remaining work, or the thread
-            // would go to sleep with replies still queued.
-            if self.bulk_start == self.bulk.len() {
-                (self.bulk, self.bulk_start) = (self.shared.take_bulk().unwrap_or_default(), 0);
+        // Dequeue the next batch before checking the budget. `is_busy` must see any remaining work, or the thread would
+        // go to sleep with replies still queued.
+        while let Some(mut batch) =
+            (self.bulk.take()).or_else(|| self.shared.inboxes[self.thread].lock().take_bulk())
+        {
+            let mut at = std::mem::take(&mut self.bulk_start);
+            if budget > 0
+                && let Some(records) = Arc::get_mut(&mut batch)
+                && let Some(length) = self.adopt_part(records)
+            {
+                budget = budget.saturating_sub(length);
+                self.delivered_bytes += length;
+            } else {
+                at = self.deliver_records(&batch, at, &mut budget, dirty_max);
             }
-            if self.bulk.is_empty() || budget == 0 || self.dirty.len() >= dirty_max {
+            if at < batch.len() {
+                (self.bulk, self.bulk_start) = (Some(batch), at);
                 return;
             }
-            let mut bulk = std::mem::take(&mut self.bulk);
-            if self.bulk_start == 0
-                && let Some(consumed) = self.adopt_part(&mut bulk)
-            {
-                budget = budget.saturating_sub(consumed);
-                continue;
-            }
-            let consumed = self.deliver_records(&bulk[self.bulk_start..], budget, dirty_max);
-            assert!(consumed > 0, "truncated reply batch");
-            self.bulk = bulk;
-            self.bulk_start += consumed;
-            budget = budget.saturating_sub(consumed);
         }
     }
 
@@ -104,32 +106,46 @@ impl Server {
         Some(length)
     }
 
-    /// Delivers records to their connections until `bytes_max` bytes are consumed or `dirty_max` clients are dirty.
-    /// Returns the number of bytes consumed.
-    fn deliver_records(&mut self, records: &[u8], bytes_max: usize, dirty_max: usize) -> usize {
-        let mut rest = records;
-        while records.len() - rest.len() < bytes_max && self.dirty.len() < dirty_max {
-            let Some(record) = ReplyRecord::read(rest) else {
-                break;
-            };
-            rest = &rest[record.length..];
-            if record.kind == reply_kind::CHANNEL {
-                self.deliver_to_channel(record.call_id, record.message);
-                continue;
+    /// Delivers this thread's records from offset `at` on, until they have used up the `budget` of bytes or `dirty_max`
+    /// clients are dirty. Returns the offset of the next record.
+    fn deliver_records(
+        &mut self,
+        records: &[u8],
+        mut at: usize,
+        budget: &mut usize,
+        dirty_max: usize,
+    ) -> usize {
+        let mut joined = Vec::new();
+        while at < records.len() && *budget > 0 && self.dirty.len() < dirty_max {
+            let mut record = ReplyRecord::read(&records[at..]).expect("truncated reply batch");
+            if thread_of(record.call_id) == self.thread {
+                *budget = budget.saturating_sub(record.expanded_length());
+                self.delivered_bytes += record.expanded_length();
+                if let Some((distance, length)) = record.shared_tail() {
+                    record.message.clone_into(&mut joined);
+                    joined.extend_from_slice(&records[at - distance..][..length]);
+                    (record.kind, record.message) = (reply_kind::MESSAGE, &joined);
+                }
+                self.deliver(&record);
             }
-            let Some(call) = self.context.calls.get(record.call_id) else {
-                self.handle_late_reply(&record);
-                continue;
-            };
-            let slot = call.connection;
-            let client = self.clients[slot as usize].as_mut().expect(LIVE);
-            let ClientState::Http2(connection) = &mut client.state else {
-                continue;
-            };
-            connection.reply(record.call_id, &record, &mut self.context);
+            at += record.length;
+        }
+        at
+    }
+
+    fn deliver(&mut self, record: &ReplyRecord<'_>) {
+        if record.kind == reply_kind::CHANNEL {
+            return self.deliver_to_channel(record.call_id - id_base(self.thread), record.message);
+        }
+        let Some(call) = self.context.calls.get(record.call_id) else {
+            return self.handle_late_reply(record);
+        };
+        let slot = call.connection;
+        let client = self.clients[slot as usize].as_mut().expect(LIVE);
+        if let ClientState::Http2(connection) = &mut client.state {
+            connection.reply(record.call_id, record, &mut self.context);
             mark(&mut client.dirty, &mut self.dirty, slot);
         }
-        records.len() - rest.len()
     }
 
     fn deliver_to_channel(&mut self, slot: u32, message: &[u8]) {
@@ -165,6 +181,7 @@ impl Server {
 mod tests {
     use super::*;
     use crate::edge::batch::{call_kind, peek};
+    use crate::edge::inbox::Lane;
     use crate::edge::server::tests::server;
 
     /// Returns `count` reply records of 256 bytes each, addressed to a call that does not exist.
@@ -190,7 +207,7 @@ mod tests {
         ] {
             let mut record = records(1);
             record[8..10].copy_from_slice(&[kind, code]);
-            server.deliver_records(&record, usize::MAX, usize::MAX);
+            server.deliver_records(&record, 0, &mut record.len(), usize::MAX);
             let emitted = std::mem::take(&mut server.context.records);
             assert_eq!(peek(&emitted).map(|(_, id)| id), is_notified.then_some(7));
             assert!(!is_notified || emitted[8] == call_kind::CANCEL);
@@ -203,7 +220,7 @@ mod tests {
         let chunk = BULK_BYTES_MAX / 256;
         // Some batches end in the middle of a chunk, and some exactly at its end.
         for count in [chunk / 2, 2 * chunk, chunk / 2, chunk, 1] {
-            shared.push_replies(&records(count), true);
+            shared.push_replies(Lane::Events, records(count));
         }
         let mut iterations = 0;
         loop {
@@ -214,6 +231,6 @@ mod tests {
             }
         }
         assert_eq!(iterations, 5);
-        assert_eq!(shared.take_bulk(), None);
+        assert!(shared.inboxes[0].lock().take_bulk().is_none());
     }
 }

@@ -1,7 +1,7 @@
 //! The socket I/O of the event loop: reads client data, detects the protocol, and writes replies.
 
 use super::state::{Client, ClientState, LIVE, READ_BYTES, Server, mark};
-use crate::edge::batch::{call_kind, put_metadata, tag};
+use crate::edge::batch::{call_kind, id_base, put_metadata, tag};
 use crate::edge::calls::context::Context;
 use crate::edge::channel::Channel;
 use crate::edge::http1::head::HEAD_BYTES_MAX;
@@ -33,7 +33,7 @@ impl Server {
         let count = slots.len();
         for index in 0..count {
             let slot = slots[index];
-            if !self.shared.may_read() {
+            if !self.read_gate.try_read(count - index + self.readable.len()) {
                 // The remaining clients go first when JavaScript has drained the call queue and wakes this thread.
                 self.readable
                     .splice(..0, slots[index..count].iter().copied());
@@ -56,7 +56,8 @@ impl Server {
         };
         client.readable = false;
         if let ClientState::Http1(splice) = &mut client.state {
-            let is_under_pressure = self.http_bytes >= HTTP_BYTES_MAX;
+            let is_under_pressure =
+                self.http_bytes + self.context.elsewhere.http_bytes >= HTTP_BYTES_MAX;
             let options = SpliceOptions {
                 head_bytes_max: if is_under_pressure {
                     READ_BYTES
@@ -152,14 +153,17 @@ impl Server {
         }
     }
 
-    /// Returns an ID that no open connection has, even after the counter wraps around.
+    /// Returns an ID that no open connection has, even after the counter wraps around. Of `n` threads, each has
+    /// every `n`th ID.
     pub(super) fn new_connection_id(&mut self) -> u32 {
         loop {
             let id = self.next_connection;
-            self.next_connection = id.checked_add(1).unwrap_or_else(|| {
-                self.ids_wrapped = true;
-                1
-            });
+            self.next_connection =
+                id.checked_add(self.shared.threads() as u32)
+                    .unwrap_or_else(|| {
+                        self.ids_wrapped = true;
+                        1 + self.thread as u32
+                    });
             let uses_id = |client: &Client| matches!(&client.state, ClientState::Http2(open) if open.id == id);
             if !self.ids_wrapped || !self.clients.iter().flatten().any(uses_id) {
                 return id;
@@ -270,7 +274,8 @@ impl Server {
         });
         if self.is_http_server_up && !self.has_http_socket() {
             self.last_channel = self.last_channel.wrapping_add(1);
-            let channel = Channel::open(thread, slot, self.last_channel, is_metrics);
+            let id = id_base(self.thread) + slot;
+            let channel = Channel::open(thread, id, self.last_channel, is_metrics);
             return self.connected(slot, Socket::Channel(Box::new(channel)), false);
         }
         let path = socket
@@ -599,7 +604,7 @@ mod tests {
         let mut client = Client::new(Socket::Unix(ours), String::new(), 0);
         client.state = ClientState::Http2(Box::new(connection));
         server.clients.push(Some(client));
-        server.http2_clients = 1;
+        (server.http2_clients, server.assigned[0]) = (1, 1);
         server.mark_dirty(0);
         while server.is_busy() {
             server.write_all();

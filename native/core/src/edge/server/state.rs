@@ -1,18 +1,22 @@
-//! The state of the edge thread and of its clients. The files next to this one add methods.
+//! The state of one edge thread and of its clients. The files next to this one add methods.
 
 use super::config::{ListenerConfig, ProbeConfig};
-use crate::edge::batch::call_kind;
+use crate::edge::batch::{call_kind, is_urgent};
+use crate::edge::call_queue::ReadGate;
 use crate::edge::calls::context::Context;
 use crate::edge::http1::splice::{Side, Splice};
 use crate::edge::http2::connection::{Connection, OutBuffer};
+use crate::edge::inbox::Replies;
 use crate::edge::shared::Shared;
 use crate::edge::socket::{Listener, Socket};
+use crate::edge::usage::Usage;
 use crate::tls::HandshakePool;
 use mio::{Registry, Token};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
 
+/// The thread that owns the listeners, the handshake pool and the budget of file descriptors.
+pub const ACCEPTOR: usize = 0;
 pub const WAKER_TOKEN: Token = Token(0);
 /// Maximum number of bytes read from one socket at a time, so that one client cannot starve other clients.
 pub(super) const READ_BYTES: usize = 64 << 10;
@@ -20,6 +24,8 @@ pub(super) const READ_BYTES: usize = 64 << 10;
 const LEFTOVER_BYTES_MAX: usize = 16 << 10 | 16;
 /// Required size of the server's read buffer.
 const BUFFER_BYTES: usize = LEFTOVER_BYTES_MAX + READ_BYTES;
+/// Time for which records that are not urgent may wait for another reason to wake JavaScript.
+const WAKE_DELAY_US: u64 = 100_000;
 pub(super) const LIVE: &str = "the client slot is in use";
 
 /// The protocol state of a client connection.
@@ -81,10 +87,11 @@ impl Client {
     }
 }
 
-/// The state of the edge thread: listeners, clients and timers.
+/// The state of one edge thread: listeners, clients and timers.
 pub struct Server {
+    pub(super) thread: usize,
     pub(super) registry: Registry,
-    /// `None` for a listener that is offline. Empty during a shutdown.
+    /// `None` for a listener that is offline. Empty during a shutdown, and on threads other than `ACCEPTOR`.
     pub(super) listeners: Vec<Option<Listener>>,
     /// The configuration of each listener, in the same order as `listeners`.
     pub(super) listener_configs: Vec<ListenerConfig>,
@@ -102,16 +109,22 @@ pub struct Server {
     pub(super) dirty: Vec<u32>,
     pub(super) context: Context,
     pub(super) shared: Arc<Shared>,
-    pub(super) replies: Vec<u8>,
+    pub(super) read_gate: ReadGate,
+    /// This thread's part of `Shared::usage`.
+    pub(super) usage: Usage,
+    /// Size of the replies that have been delivered, but still count in `Shared::queued_reply_bytes`.
+    pub(super) delivered_bytes: usize,
+    /// An empty list, to be swapped with that of the priority replies.
+    pub(super) replies: Vec<Replies>,
     /// The current batch of bulk replies. The records from `bulk_start` on have not been delivered yet.
-    pub(super) bulk: Vec<u8>,
+    pub(super) bulk: Option<Replies>,
     pub(super) bulk_start: usize,
     pub(super) buffer: Vec<u8>,
-    pub(super) started: Instant,
-    pub(super) clock_offset: u64,
     pub(super) next_connection: u32,
     /// Whether connection IDs have wrapped around, so that the next one may still be in use.
     pub(super) ids_wrapped: bool,
+    /// Time at which to wake JavaScript for records that are not urgent, unless it has read them by then.
+    pub(super) wake_at: Option<u64>,
     pub(super) next_tick: u64,
     pub(super) next_second: u64,
     /// Time at which to retry accepting, and to retry connecting the clients in `awaiting_http_server`.
@@ -131,12 +144,15 @@ pub struct Server {
     pub(super) relays: HashMap<u32, u32>,
     /// Number of clients that are known to use HTTP/2.
     pub(super) http2_clients: usize,
-    /// Whether accepting is paused because the file descriptor limit has been reached.
-    pub(super) at_descriptor_limit: bool,
+    /// On `ACCEPTOR`, the number of connections of each thread and, below, the thread that got the last one.
+    pub(super) assigned: Vec<usize>,
+    pub(super) last_assigned: usize,
     /// For each listener, the number of its reserved descriptors that are in use (see `admission.rs`).
     pub(super) reserve_used: Vec<usize>,
     /// The first poll token that belongs to a client.
     client_tokens: usize,
+    /// The grace period of a requested shutdown, which only the edge thread itself may start.
+    pub(super) requested_grace_ms: Option<u64>,
     pub(super) close_at: Option<u64>,
 }
 
@@ -148,7 +164,6 @@ pub(super) enum Target {
 }
 
 impl Server {
-    /// Creates the server. `clock_offset` is the current time in microseconds since the process started.
     pub fn new(
         registry: Registry,
         listeners: Vec<Listener>,
@@ -156,9 +171,15 @@ impl Server {
         long_running_paths: Vec<String>,
         context: Context,
         shared: Arc<Shared>,
-        clock_offset: u64,
+        thread: usize,
     ) -> Server {
         Server {
+            thread,
+            read_gate: ReadGate::new(shared.calls.clone(), thread),
+            usage: Usage::default(),
+            delivered_bytes: 0,
+            assigned: vec![0; shared.threads()],
+            last_assigned: ACCEPTOR,
             client_tokens: 1 + listeners.len(),
             reserve_used: vec![0; listeners.len()],
             registry,
@@ -175,13 +196,12 @@ impl Server {
             context,
             shared,
             replies: Vec::new(),
-            bulk: Vec::new(),
+            bulk: None,
             bulk_start: 0,
             buffer: vec![0; BUFFER_BYTES],
-            started: Instant::now(),
-            clock_offset,
-            next_connection: 1,
+            next_connection: 1 + thread as u32,
             ids_wrapped: false,
+            wake_at: None,
             next_tick: 0,
             next_second: 0,
             retry_at: None,
@@ -193,7 +213,7 @@ impl Server {
             http_bytes: 0,
             relays: HashMap::new(),
             http2_clients: 0,
-            at_descriptor_limit: false,
+            requested_grace_ms: None,
             close_at: None,
         }
     }
@@ -225,9 +245,13 @@ impl Server {
         if let Some(load) = &mut self.context.load {
             load.flush(self.context.now, &mut self.context.records);
         }
-        if !self.context.records.is_empty() {
-            self.shared.calls.append(&mut self.context.records);
-            self.shared.calls.wake_if_due();
+        let records = &mut self.context.records;
+        if is_urgent(records) {
+            self.shared.calls.submit(records);
+            self.wake_at = None;
+        } else if !records.is_empty() {
+            self.shared.calls.records.append(records);
+            self.wake_at.get_or_insert(self.context.now + WAKE_DELAY_US);
         }
     }
 
@@ -265,7 +289,8 @@ impl Server {
         if let Socket::Relay(tunnel) = &client.socket {
             self.relay_ended(tunnel);
         } else {
-            self.release_descriptor(client.listener);
+            drop(client.socket);
+            self.report_closed(client.listener);
         }
         self.context.large_requests.forget(slot);
         self.freed.push(slot);

@@ -1,7 +1,9 @@
 //! Tests of the HTTP/1.1 proxy between a client and an HTTP server, over Unix socket pairs.
 
 use super::*;
+use crate::edge::doorbell::Doorbell;
 use crate::edge::http1::head::HEAD_BYTES_MAX;
+use crate::edge::large_requests::Budget;
 use mio::net::UnixStream;
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -112,6 +114,10 @@ const STREAM: &str =
     "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n6\r\n\0\0\0\x02hi\r\n0\r\n\r\n";
 const CHUNKED: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n";
 
+fn budget_for_one() -> LargeRequests {
+    LargeRequests::new(Budget::new(1, [Doorbell::new(|| {})].into()).into(), 0)
+}
+
 #[test]
 fn forwards_a_head_only_when_it_is_complete() {
     let mut harness = Harness::new();
@@ -176,7 +182,7 @@ fn applies_backpressure_when_the_client_does_not_read() {
 fn forwards_a_body_one_buffer_at_a_time() {
     let mut harness = Harness::new();
     harness.client_send("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n");
-    assert!(harness.splice.take_share(0, &mut LargeRequests::new(1)));
+    assert!(harness.splice.take_share(0, &mut budget_for_one()));
     harness.run();
     harness.server_read();
     harness.buffer = vec![0; 16 << 10];
@@ -463,7 +469,7 @@ fn passes_websocket_traffic_through_unchanged() {
 #[test]
 fn forwards_a_large_body_only_with_a_share() {
     let mut harness = Harness::new();
-    let mut budget = LargeRequests::new(1);
+    let mut budget = budget_for_one();
     let other = budget.take(1, 1);
     let head = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n";
     harness.client.write_all(head).expect("written");

@@ -225,7 +225,7 @@ fn limits_the_calls_of_a_connection_by_their_memory_overhead() {
 #[test]
 fn does_not_reuse_token_numbers_when_they_run_out() {
     let mut harness = Harness::new(|_| {});
-    harness.context.last_token_number = u32::MAX - 1;
+    harness.context.last_token_number = std::sync::Arc::new((u32::MAX - 1).into());
     let mut number_of = |stream, token| {
         let block = head(WATCH, &[("token", token)]);
         harness.frame(kind::HEADERS, flag::END_HEADERS, stream, &block);

@@ -11,11 +11,11 @@ use crate::edge::batch::{ReplyRecord, call_kind, peek};
 use crate::edge::calls::call_table::MethodKind;
 use crate::edge::calls::context::{Context, Method};
 use crate::edge::calls::limits::Limits;
-use crate::edge::counters::Counters;
+use crate::edge::doorbell::Doorbell;
 use crate::edge::http2::connection::Connection;
+use crate::edge::shared::Shared;
 use crate::edge::wire::frame::{self, Fatal, HEADER_BYTES, Header, flag, kind};
 use crate::edge::wire::hpack::{Decoder, Sink};
-use std::sync::Arc;
 
 pub const PUT: &str = "/etcdserverpb.KV/Put";
 pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -34,8 +34,12 @@ pub fn context(change: impl FnOnce(&mut Limits)) -> Context {
         method(WATCH, MethodKind::Bidi),
         method(SNAPSHOT, MethodKind::ServerStream),
     ];
-    let counters = Arc::new(Counters::new(methods.len()));
-    Context::new(limits, methods, counters)
+    let shared = Shared::new(
+        [Doorbell::new(|| {})].into(),
+        limits.large_request_bytes_max,
+        0,
+    );
+    Context::new(limits, methods, &shared, 0)
 }
 
 /// A connection and a fake client that writes frames to it.

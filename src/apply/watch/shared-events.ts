@@ -1,0 +1,44 @@
+/**
+ * Remembers where a run of consecutive events is in the current reply batch. Further responses with the same events
+ * refer to those bytes, so that the edge threads make the copies for many watchers, and not the apply thread.
+ */
+import type { ReplyBatchWriter } from "../../platform/native/index.js";
+import type { EventBatch } from "./event-batch.js";
+
+export class SharedEvents {
+  /** Offset of the events in the reply batch. */
+  start = 0;
+  #replySerial = 0;
+  #batchId = 0;
+  #firstEvent = 0;
+  #count = 0;
+
+  /** Returns whether the events in `slot` are consecutive, so that the first one and their number identify them. */
+  static isRun(batch: EventBatch, slot: number): boolean {
+    const { pending } = batch;
+    return batch.eventOf(pending.lastDelivery(slot)) - firstEventOf(batch, slot) + 1 === pending.events(slot);
+  }
+
+  /** Notes that the run of events in `slot` has been written at `start`. */
+  remember(writer: ReplyBatchWriter, batch: EventBatch, slot: number, start: number): void {
+    this.start = start;
+    this.#replySerial = writer.serial;
+    this.#batchId = batch.id;
+    this.#firstEvent = firstEventOf(batch, slot);
+    this.#count = batch.pending.events(slot);
+  }
+
+  /** Returns whether the run of events in `slot` is the remembered one, and is still in the reply batch. */
+  has(writer: ReplyBatchWriter, batch: EventBatch, slot: number): boolean {
+    return (
+      this.#replySerial === writer.serial &&
+      this.#batchId === batch.id &&
+      this.#firstEvent === firstEventOf(batch, slot) &&
+      this.#count === batch.pending.events(slot)
+    );
+  }
+}
+
+function firstEventOf(batch: EventBatch, slot: number): number {
+  return batch.eventOf(batch.pending.firstDelivery(slot));
+}
