@@ -1,6 +1,6 @@
 /** One execution of etcdctl's `member replace` or `member add --promote`, with the checks of its outcome. */
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
-import { ErrPeerUrlExists } from "../../src/proto/errors/index.js";
+import { ErrMemberExists, ErrPeerUrlExists } from "../../src/proto/errors/index.js";
 import type { Member } from "../../src/state/membership/index.js";
 import { CommandError } from "../../src/tools/cli/index.js";
 import { Join, type JoinHost } from "../../src/tools/etcdctl/member-join.js";
@@ -67,7 +67,8 @@ export class JoinCommand {
     const { command, request } = this.#execution;
     if (command.kind === "addMember") {
       const isLearner = [this.#before, checker.membership].every((list) => this.#atUrl(list)?.isLearner === true);
-      return isLearner && failure.includes(ErrPeerUrlExists.message);
+      // Two additions within one second get the same ID.
+      return isLearner && [ErrMemberExists, ErrPeerUrlExists].some(({ message }) => failure.includes(message));
     }
     const isUrlFree =
       this.#atUrl(checker.membership) === undefined &&

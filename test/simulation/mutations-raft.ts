@@ -104,15 +104,14 @@ const elections: readonly Mutation[] = [
   {
     name: "a leader renews on a stale quorum confirmation",
     rule: "a leader that may have been deposed confirms its quorum before it renews (thesis §6.4.1)",
-    // Check-quorum is disabled too, because it would almost always make the leader step down in time.
     edits: [
       edit(
         "server/leases/lease-keeper",
         "const confirmationValidTimeouts = 0.5;",
         "const confirmationValidTimeouts = 4;",
       ),
-      edit("raft/node", "else if (!role.tick())", "else if (!role.tick() && false)"),
     ],
+    test: { file: "src/server/leases/lease-keeper", name: "renews for half an election timeout" },
   },
   {
     name: "a leader ignores higher terms",

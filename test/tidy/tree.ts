@@ -10,6 +10,7 @@ const ignored = /^(\.git|\.build|dist|node_modules|target|\.tmp)$|\.node$/;
 function walk(root: string, dir: string): string[] {
   return readdirSync(join(root, dir), { withFileTypes: true }).flatMap((entry) => {
     if (ignored.test(entry.name)) return [];
+    if (entry.isSymbolicLink()) return [];
     const path = dir === "" ? entry.name : `${dir}/${entry.name}`;
     return entry.isDirectory() ? walk(root, path) : [path];
   });
