@@ -60,7 +60,8 @@ interface CrateMetadata {
 /** Returns Rust's standard library and the crates that are linked into the binaries. */
 export async function rustComponents(architecture: Architecture): Promise<Component[]> {
   const target = rustTarget(architecture);
-  const treeArgs = ["--workspace", "--target", target, "--edges", "normal,no-proc-macro", "--prefix", "none"];
+  const shipped = ["--workspace", "--exclude", "etcd-model"];
+  const treeArgs = [...shipped, "--target", target, "--edges", "normal,no-proc-macro", "--prefix", "none"];
   const tree = await run("cargo", ["tree", ...workspace, ...treeArgs]);
   const linked = new Set(tree.match(/^\S+ \S+/gm));
   const metadata = await run("cargo", ["metadata", ...workspace, "--format-version=1", "--filter-platform", target]);

@@ -160,6 +160,7 @@ const environmentFields = [
   "caller",
   "git-sha",
   "go-version",
+  "max-cpu-set",
   "data-dir",
   "listen-peer-urls",
   "listen-client-urls",
