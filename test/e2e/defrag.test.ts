@@ -128,6 +128,7 @@ test("shrinks the file while other requests continue", async () => {
 });
 
 test("emits the same log lines and metrics as etcd", async () => {
+  await member.waitForLog('"finished defragment"');
   const messages = member.log.map((line) => (JSON.parse(line) as { msg: string }).msg);
   const lines = ["starting defragment", "defragmenting", "finished defragmenting directory", "finished defragment"];
   assert.deepEqual(
