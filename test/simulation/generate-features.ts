@@ -122,9 +122,7 @@ function withDivergenceCheck(scenario: Scenario, random: Random): Scenario {
   const hasSpare = members >= 3 && !faults.some((fault) => isCorruption(fault) || fault.kind.endsWith("Member"));
   const fault: Fault = { kind: "diverge", atMs: random.fraction() * durationMs, member: anyMember(scenario, random) };
   if (!hasSpare || random.oneIn(3)) return { ...scenario, probes: true };
-  // A disputed leader sends no snapshot, so a member that needs one could not break the tie (docs/divergence.md).
-  const wholeLog = { catchupEntries: 5000, logBytesMax: 1 << 30 };
-  return { ...withFaults(scenario, [fault]), ...wholeLog, probes: true, recovers: scenario.tenantCalls === undefined };
+  return { ...withFaults(scenario, [fault]), probes: true, recovers: scenario.tenantCalls === undefined };
 }
 
 /** At first only a quorum heals. Some faults start just before that, so that the other members are likely to have one. */
