@@ -55,6 +55,7 @@ test("a quota and a rate set through one member are enforced on all, also after 
   await assert.rejects(put(second, "a/3"), /have a quota of 3 keys/);
   await second.call("KV/DeleteRange", { key: base64("a/0") });
   await put(second, "a/3");
+  await second.call("KV/DeleteRange", { key: base64("a/3") });
 });
 
 test("a greedy tenant does not disrupt another tenant's leases and watches", async (t) => {
