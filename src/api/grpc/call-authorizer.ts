@@ -130,8 +130,9 @@ export class CallAuthorizer {
     const finish: LongRenewal["finish"] = (rejection) => (rejection === null ? run() : deny(new rejection()));
     const step = check.next();
     if (step.done === true) return finish(step.value);
-    this.#core.leases.unreadCalls.renewalHeld();
-    this.#longRenewals.push({ call: this.#held.hold(record), check, finish });
+    const call = this.#held.hold(record);
+    this.#core.leases.unreadCalls.renewalHeld(call);
+    this.#longRenewals.push({ call, check, finish });
     if (this.#longRenewals.length === 1) this.#clock.defer(this.#advanceRenewals);
   }
 
@@ -139,10 +140,10 @@ export class CallAuthorizer {
     const { leases, requests } = this.#core;
     const { record } = this.#call;
     const call = this.#held.hold(record);
-    leases.unreadCalls.renewalHeld();
+    leases.unreadCalls.renewalHeld(call);
     requests.permissions.check(record.caller, Permission.RenewLease, low, high, (error) => {
       this.#resume(call, error === null ? run : () => deny(error));
-      leases.unreadCalls.renewalReleased();
+      leases.unreadCalls.renewalReleased(call);
     });
   }
 
@@ -154,7 +155,7 @@ export class CallAuthorizer {
       const step = isCanceled ? check.return(null) : check.next();
       if (step.done === true) {
         if (!isCanceled) this.#resume(call, () => finish(step.value));
-        this.#core.leases.unreadCalls.renewalReleased();
+        this.#core.leases.unreadCalls.renewalReleased(call);
       } else renewals.push(renewals.first);
       renewals.dropFirst();
     }

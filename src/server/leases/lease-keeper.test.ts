@@ -72,12 +72,27 @@ test("a renewal that waits for its permission check delays expiry, but only for 
   harness.event(1, 2);
   harness.event(2, 2);
   harness.advance(1900);
-  harness.keeper.unreadCalls.renewalHeld();
+  harness.keeper.unreadCalls.renewalHeld({});
   harness.advance(1500);
   assert.deepEqual(harness.proposed, []);
   assert.ok(harness.keeper.keepAlive(5, 1, 0));
   harness.advance(1000);
   assert.deepEqual(harness.proposed, [Uint8Array.of(0x08, 2)]);
+});
+
+test("overlapping permission checks delay expiry only by the duration of one", () => {
+  const harness = new LeaseHarness();
+  const { unreadCalls } = harness.keeper;
+  harness.event(1, 2);
+  let previous = {};
+  for (let i = 0; i < 23; i++) {
+    const call = {};
+    unreadCalls.renewalHeld(call);
+    unreadCalls.renewalReleased(previous);
+    previous = call;
+    harness.advance(100);
+  }
+  assert.deepEqual(harness.proposed, [Uint8Array.of(0x08, 1)]);
 });
 
 test("expires a lease under sustained load, once all calls that arrived before its end have been read", () => {

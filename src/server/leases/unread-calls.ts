@@ -19,22 +19,22 @@ export class UnreadCalls {
   #hasPaused = false;
   #waitingBytesMax = 0;
   #step: { readonly startMs: number; bytesLeft: number } | null = null;
-  #heldRenewals = 0;
-  /** The value of `#readUpToMs` when no renewal was held last. */
-  #heldSinceMs = -Infinity;
+  /** The held renewals, oldest first, each with the value that `#readUpToMs` had when it arrived. */
+  readonly #held = new Map<object, number>();
 
   /** Calls that arrived before this time have been read, as of the last tick. */
   get readUpToMs(): number {
-    return this.#heldRenewals === 0 ? this.#readUpToMs : Math.max(this.#heldSinceMs, this.#readUpToMs - heldMsMax);
+    const [oldestMs = this.#readUpToMs] = this.#held.values();
+    return Math.max(oldestMs, this.#readUpToMs - heldMsMax);
   }
 
   /** Called when a renewal waits for its permission check. It counts as unread until `renewalReleased`. */
-  renewalHeld(): void {
-    if (this.#heldRenewals++ === 0) this.#heldSinceMs = this.#readUpToMs;
+  renewalHeld(call: object): void {
+    this.#held.set(call, this.#readUpToMs);
   }
 
-  renewalReleased(): void {
-    this.#heldRenewals--;
+  renewalReleased(call: object): void {
+    this.#held.delete(call);
   }
 
   /** Called when the member leaves calls unread. At most `waitingBytesMax` bytes can precede a client's next call. */
