@@ -8,7 +8,7 @@
  *   is blocked by a full minority                                   steps down, if the rest may be a quorum
  *   has a hung WAL                 storing entries                  steps down, once all have had their chance
  *   is drained or sick             proven to work                   stays
- *   has a full disk                up to date, and not full         stays
+ *   has a full or stuck database   up to date, and not full         stays
  *   has accepted a bid             the bidder (priority-policy.ts)
  *
  * Among the possible successors, health counts first, so a drained member is the last choice. Then priority counts.
@@ -76,7 +76,7 @@ export type LeadershipDecision =
   | { readonly action: "transfer"; readonly motive: Motive; readonly to: bigint };
 
 /** Minimum periods between two attempts. Writes wait during a transfer, and a failed one takes a period. */
-const pauses = { ailment: 2, slowDisk: 30 } as const;
+const pauses = { ailment: 2, unproven: 10, slowDisk: 30 } as const;
 const stay = { action: "stay" } as const;
 
 export function decideLeadership(seen: Leadership): LeadershipDecision {
@@ -146,7 +146,9 @@ function forAilment(seen: Leadership): LeadershipDecision | null {
   if (seen.lastTriedAgo < (reason === "slow-disk" ? pauses.slowDisk : pauses.ailment)) return null;
   const working = seen.candidates.filter(({ fitness }) => fitness === "healthy" || fitness === "slow");
   if (reason === "wal-stalled" && !canElectAlone(working, seen)) return null;
-  if (reason === "disk-full" && working.length === 0) return transfer("ailment", unprovenSuccessors(seen));
+  const blocksEntries =
+    reason === "disk-full" || (reason === "database-stalled" && seen.lastTriedAgo >= pauses.unproven);
+  if (blocksEntries && working.length === 0) return transfer("ailment", unprovenSuccessors(seen));
   // Otherwise equally slow members would take turns.
   const acceptsSlow = reason === "drained" || reason === "disk-full" || hasWithdrawn;
   return transfer(
@@ -156,8 +158,8 @@ function forAilment(seen: Leadership): LeadershipDecision | null {
 }
 
 /**
- * Returns the up-to-date voters that cannot prove to a full leader that they work. Peers cannot finish starting while it
- * has no space for the entries with which they announce themselves, and relays carry no health reports.
+ * Returns the up-to-date voters that cannot prove to this leader that they work. Peers cannot finish starting while it
+ * has no room for the entries with which they announce themselves, and relays carry no health reports.
  */
 function unprovenSuccessors({ candidates, match }: Leadership): Candidate[] {
   const mayHaveSpace =

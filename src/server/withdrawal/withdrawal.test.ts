@@ -26,6 +26,7 @@ const conditions = {
   stalled: { ...sound, storage: "wal-stalled", storageFor: 5 },
   outOfMemory: { ...sound, storage: "wal-stalled", storageFor: 5, isOutOfMemory: true, laggingFor: 1, frozenFor: 1 },
   full: { ...sound, storage: "disk-full", storageFor: 5 },
+  stuck: { ...sound, storage: "database-stalled", storageFor: 5, laggingFor: 5, frozenFor: 5 },
   lagging: { ...sound, laggingFor: 5 },
   cutOff: { ...sound, cutOffFor: 5 },
 } as const;
@@ -197,6 +198,16 @@ test("a full leader hands over to a peer with space that cannot finish starting 
   members.publisher.isPublished = false;
   members.after(10);
   assert.equal(members.leader, 2);
+});
+
+test("a leader with a stuck database hands over to a peer that is still starting, but not back and forth", () => {
+  const members = new Members(2).set(0, "stuck");
+  members.publisher.isPublished = false;
+  members.after(1);
+  assert.equal(members.leader, 1);
+  members.leader = 0;
+  members.after(5);
+  assert.equal(members.leader, 0);
 });
 
 test("equally slow members do not take turns as the leader", () => {
