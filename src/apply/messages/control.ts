@@ -174,6 +174,7 @@ export type FromApply =
       readonly changeType: number;
       /** 0n if the change was rejected. */
       readonly nodeId: bigint;
+      readonly context: ConfChange["context"];
       readonly rejection: Rejection | null;
       /** The configuration after the change, as stored in the backend. */
       readonly confState: ConfState;

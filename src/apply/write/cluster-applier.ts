@@ -55,6 +55,7 @@ export class ClusterApplier {
       id: change.id,
       changeType: change.type,
       nodeId: rejection === null ? change.nodeId : 0n,
+      context: change.context,
       rejection: rejection === null ? null : { code: rejection.code, message: rejection.message },
       confState: membership.confState ?? emptyConfState,
       members: membership.sortedMembers(),

@@ -78,8 +78,8 @@ export function committedMembership({ log, ready }: Pick<StoredState, "log" | "r
   for (const [index, { type, nodeId, context }] of confChangesIn(log.batches, log.hardState?.commit ?? 0)) {
     if (index <= ready.consistentIndex) continue;
     if (type === ConfChangeType.RemoveNode) {
-      // Its context is a condition, which may not hold.
-      if (context !== null) continue;
+      // The condition may not hold.
+      if (context?.onlyIfLearner) continue;
       members.delete(nodeId);
       removed.add(nodeId);
     } else if (context !== null && !removed.has(nodeId)) {

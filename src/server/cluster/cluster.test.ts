@@ -134,7 +134,7 @@ test("rejects a queued change if too few members remain by the time it is propos
 test("notifies the server when this member is removed, but not when a peer is", () => {
   const harness = new Harness();
   const members = [...harness.cluster.view.members.values()];
-  const change = { type: "confChange", accepted: true, id: 0n, changeType: 1, rejection: null } as const;
+  const change = { type: "confChange", accepted: true, id: 0n, changeType: 1, context: null, rejection: null } as const;
   const confState = { ...emptyConfState, voters: [1n, 2n] };
   harness.cluster.applied({
     ...change,

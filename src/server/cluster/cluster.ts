@@ -31,6 +31,7 @@ import { Bids } from "../priority/bids.js";
 import { Readiness } from "./readiness.js";
 import { Replacements } from "./replacements.js";
 import { Replacer } from "./replacer.js";
+import { Vacancy } from "./vacancy.js";
 import type { Pauses } from "../raft/pauses.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { TimeoutErrorSource } from "../requests/proposals.js";
@@ -70,6 +71,7 @@ export class Cluster implements TimeoutErrorSource {
   readonly #options: ClusterOptions;
   readonly #confChanges: ConfChanges;
   readonly #replacer: Replacer;
+  readonly #vacancy: Vacancy;
   #nextPromotionMs = 0;
   /** When this member last learned of a new leader. */
   #leaderSinceMs = Number.NEGATIVE_INFINITY;
@@ -103,8 +105,11 @@ export class Cluster implements TimeoutErrorSource {
     this.replacements = new Replacements({ ...common, confChanges: this.#confChanges, reconfiguration });
     this.versions = new ClusterVersions({ ...common, barriers, downgradeCheckMs: config.downgradeCheckTime });
     this.downgrades = new Downgrades({ ...common, barriers });
-    for (const [index, { type, nodeId }] of confChangesIn(batches, options.raft.node.appliedIndex))
-      if (type === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(index, nodeId);
+    this.#vacancy = new Vacancy(common);
+    for (const [index, change] of confChangesIn(batches, options.raft.node.appliedIndex)) {
+      if (change.type === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(index, change.nodeId);
+      this.#vacancy.changed(change);
+    }
   }
 
   /**
@@ -158,6 +163,7 @@ export class Cluster implements TimeoutErrorSource {
     this.transfer.tick(stalledMs);
     this.readiness.tick();
     this.#replacer.tick();
+    this.#vacancy.tick();
     this.versions.tick(this.#options.nowMs());
     if (this.#options.config.rejoinAfterLoss) this.#requestPromotion(this.#options.nowMs());
   }
@@ -188,7 +194,10 @@ export class Cluster implements TimeoutErrorSource {
       case "confChange":
         this.view.setMembers(event.members);
         this.#replacer.membersChanged();
-        if (event.rejection === null) this.#options.network.setMembers(this.view.transportPeers);
+        if (event.rejection === null) {
+          this.#options.network.setMembers(this.view.transportPeers);
+          this.#vacancy.changed(event);
+        }
         if (event.changeType === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(event.index, event.nodeId);
         this.#confChanges.applied(event);
         if (event.removedSelf) this.#options.removed();
@@ -211,6 +220,7 @@ export class Cluster implements TimeoutErrorSource {
         break;
       case "installed":
         this.view.installed(event);
+        this.#vacancy.changed(null);
         this.#replacer.membersChanged();
         this.syncMembership();
         this.downgrades.applied(event.downgrade);

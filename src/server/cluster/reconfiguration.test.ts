@@ -296,3 +296,25 @@ test("abandons a replacement only while the new member is a learner", () => {
   harness.replacements.abandon(3n, harness.recordResult);
   assert.match(harness.results.join(), /no replacement to abandon/);
 });
+
+test("the removal for a rejoin names the successor, unless a peer runs etcd", () => {
+  const harness = withPeers(three, 2n);
+  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  const { member: successor, replaces } = contextOf(harness);
+  assert.deepEqual([successor.id, replaces], [successorIdOf(3n, ["http://m3:1"], new Set()), 3n]);
+  harness.peers.support.set(2n, false);
+  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  assert.equal(harness.proposed[1]!.change.context.length, 0);
+});
+
+test("removes its learner again if another replacement was committed first", () => {
+  const harness = withPeers(three, 2n, 3n);
+  replace(harness, 3n, "http://n:1");
+  const learner = contextOf(harness).member;
+  const members = [member(1n), member(2n, { replacedBy: 4n }), member(3n), replica, learner];
+  harness.view.setMembers(members);
+  harness.proposed[0]!.done({ members, error: null });
+  assert.equal(harness.proposed[1]?.change.nodeId, learner.id);
+  harness.proposed[1].done({ members, error: null });
+  assert.match(harness.results.join(), /a member is being replaced/);
+});

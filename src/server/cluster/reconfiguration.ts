@@ -132,16 +132,13 @@ export class Reconfiguration {
     return id === replacement?.oldId || id === replacement?.newId;
   }
 
-  remove(id: bigint, done: ConfChangeDone): CancelWait {
+  remove(id: bigint, done: ConfChangeDone, context: Uint8Array = new Uint8Array(0)): CancelWait {
     const { replacement } = this.#options.view;
     if (replacement?.newId === id && replacement.stage === "catchingUp") return this.#abandon(replacement, done);
     const validate = (): EtcdError | null => this.#validateRemove(id);
     const error = validate();
     if (error !== null) return this.reject(done, error, "member remove", id);
-    return this.#options.confChanges.propose(
-      { type: ConfChangeType.RemoveNode, nodeId: id, context: new Uint8Array(0), validate },
-      done,
-    );
+    return this.#options.confChanges.propose({ type: ConfChangeType.RemoveNode, nodeId: id, context, validate }, done);
   }
 
   /**

@@ -103,17 +103,25 @@ export class Replacements {
       return noopCancel;
     }
     const context = formatContext(learner, { replaces: oldId, maxLearners: this.#learnersMax });
-    return confChanges.propose({ type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate }, done);
+    const change = { type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate };
+    return confChanges.propose(change, (outcome) => {
+      if (outcome.error !== null || this.#successorOf(oldId, learner.peerURLs) !== undefined) return done(outcome);
+      // Another member has started a replacement at the same time, so this learner replaces no member.
+      reconfiguration.remove(learner.id, () => done(rejected(new ErrReplacementInProgress())));
+    });
   }
 
-  /** Once the removal has been proposed, the addition follows even if the caller has gone. */
+  /** Once the removal has been proposed, the addition follows even if the caller or this member has gone. */
   #replaceInPlace(oldId: bigint, learner: Member, done: ConfChangeDone): void {
-    this.#options.reconfiguration.remove(oldId, (outcome) => {
+    const add: ConfChangeDone = (outcome) => {
       // An earlier attempt may already have removed the old member.
       if (outcome.error === null || (outcome.error as object) instanceof ErrMemberNotFound)
         this.#addLearner(learner, done);
       else done(outcome);
-    });
+    };
+    // See `Vacancy`.
+    const context = formatContext(learner, { replaces: oldId, maxLearners: this.#learnersMax });
+    this.#options.reconfiguration.remove(oldId, add, this.#areConditionsObserved ? context : undefined);
   }
 
   #addLearner(learner: Member, done: ConfChangeDone): void {
@@ -143,10 +151,15 @@ export class Replacements {
    * need not observe the limit, because the entry is then truncated from the Raft log.
    */
   get #learnersMax(): number {
-    const { learnersMax, network, view } = this.#options;
-    if (view.others.some(({ id }) => this.#isRunning(id) && !network.supportsConditions(id))) return learnersMax;
+    const { learnersMax, view } = this.#options;
+    if (!this.#areConditionsObserved) return learnersMax;
     // Every voter could be replaced at once, so the limit cannot reject one of two members that rejoin together.
     return Math.max(learnersMax, view.members.size + 1);
+  }
+
+  get #areConditionsObserved(): boolean {
+    const { network, view } = this.#options;
+    return view.others.every(({ id }) => !this.#isRunning(id) || network.supportsConditions(id));
   }
 
   get #hasRoom(): boolean {

@@ -656,6 +656,7 @@ test("calls stateChanged after a promoted learner has become a voter", () => {
     id: 7n,
     changeType: ConfChangeType.AddNode,
     nodeId: 1n,
+    context: null,
     rejection: null,
     confState: { ...emptyConfState, voters: [1n, 2n] },
     members: ready.members,

@@ -138,6 +138,7 @@ test("tells a removed member that its removal is committed before its connection
     id: change.id,
     changeType: change.type,
     nodeId: change.nodeId,
+    context: null,
     rejection: null,
     confState: { ...emptyConfState, voters: [1n, 2n] },
     members: leader.state.ready.members.slice(0, 2),
