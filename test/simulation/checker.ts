@@ -3,7 +3,7 @@
  * the paper), durability before any message that needs it, and equal state at equal applied indexes. The first
  * violation ends the run.
  */
-import type { StateSample } from "../../src/apply/index.js";
+import type { FromApply, StateSample } from "../../src/apply/index.js";
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { lastIndexOf, type Append, type Message } from "../../src/raft/index.js";
 import { compareSamples } from "../../src/server/index.js";
@@ -89,6 +89,8 @@ export class Checker {
   readonly #reachedIndexes = new Map<bigint, number>();
   /** The members of the last configuration. */
   membership: readonly Member[] = [];
+  /** Index of the last change if that is a removal which names a successor, or else 0. */
+  vacancyIndex = 0;
   /** Called when a ConfChangeV2 is first written to any member's log. */
   jointChangeProposed: (member: CheckedMember) => void = () => {};
   /** Called when a removal of a voter is first applied. */
@@ -243,10 +245,8 @@ export class Checker {
   }
 
   /** Called when the apply thread has processed a configuration change. `members` is the resulting membership. */
-  confChanged(
-    member: CheckedMember,
-    { index, confState, members }: { index: number; confState: ConfState; members: readonly Member[] },
-  ): void {
+  confChanged(member: CheckedMember, change: Extract<FromApply, { type: "confChange" | "jointChange" }>): void {
+    const { index, confState, members } = change;
     const { voters, learners, learnersNext } = confState;
     const isSame =
       [...voters, ...learners, ...learnersNext].sort().join() ===
@@ -263,6 +263,7 @@ export class Checker {
       for (const { id, isLearner } of this.membership)
         if (!isLearner && !members.some((each) => each.id === id)) this.voterRemoved(id);
       this.membership = members;
+      this.vacancyIndex = change.type === "confChange" && change.context?.replaces === change.nodeId ? index : 0;
     } else if (known !== text) {
       this.#fail("equal configurations", `${member.name} has a different configuration at entry ${index}`);
     }

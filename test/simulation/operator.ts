@@ -6,7 +6,7 @@
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
 import { ErrLearnerNotReady, GrpcCode } from "../../src/proto/errors/index.js";
 import { AlarmAction, AlarmType, maintenanceRpc, type Member as ListedMember } from "../../src/proto/index.js";
-import type { Member } from "../../src/state/membership/index.js";
+import { quorumOf, type Member } from "../../src/state/membership/index.js";
 import {
   commandOf,
   commandRpcs,
@@ -95,6 +95,7 @@ export class Operator {
   startReconciling(): void {
     this.#startMissing();
     this.#disarm();
+    this.#settleDispute();
     for (const member of this.#world.members)
       if (member.current === member && member.recovery === "rejoin") this.#readmit(member);
     this.#world.timeline.after(pollMs, () => this.startReconciling());
@@ -113,17 +114,38 @@ export class Operator {
 
   /**
    * Runs `member replace --resume` for a member whose rejoin was interrupted after its removal, in the two cases in which it
-   * cannot add itself.
+   * cannot add itself. A leader whose Raft log names the successor needs no help.
    */
   #readmit({ id: ID, firstUrl, config }: SimulatedMember): void {
     const world = this.#world;
-    const { membership } = world.checker;
+    const { membership, vacancyIndex } = world.checker;
+    if (vacancyIndex > (world.leader.process?.core?.raft.node.log.prevIndex ?? 0)) return;
     if (membership.some(({ peerURLs }) => peerURLs.includes(firstUrl)) || !world.faultRandom.oneIn(readmitPolls))
       return;
     if (!config.waitForPeers && !membership.some(({ isLearner }) => isLearner)) return;
     const rpc = commandRpcs.replaceMember;
     const message = rpc.encode({ ID, peerURLs: [firstUrl], inPlace: true });
     callUnary(world, world.leader, { rpc, message, timeoutMs: requestTimeoutMs, cancels: true }, () => {});
+  }
+
+  /**
+   * Chooses a side, as docs/divergence.md describes, if the voters that could break a tie need a snapshot. That is a copy
+   * of the leader's data, and would confirm a leader that has diverged just as well.
+   */
+  #settleDispute(): void {
+    const { leader: disputed, members } = this.#world;
+    const core = disputed.process?.core;
+    if (core?.isLeader !== true || !core.isDiverged) return;
+    const { log, confState } = core.raft.node;
+    const witnesses = members.filter(
+      (each) => confState.voters.includes(each.id) && !each.hasDiverged && !each.isFrozen,
+    );
+    const behind = witnesses.filter(({ process }) => (process?.core?.commitIndex ?? Infinity) < log.prevIndex);
+    if (behind.length === 0 || witnesses.length - behind.length >= quorumOf(confState.voters.length)) return;
+    for (const member of members) {
+      if (member.hasDiverged) member.restartAfter(5 * member.config.electionTimeout);
+      else if (!behind.includes(member)) member.restartAfter(0);
+    }
   }
 
   /** A member that has disk space again must clear its own alarm. */
