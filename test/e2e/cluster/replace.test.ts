@@ -74,7 +74,7 @@ test("only root replaces a member, one at a time, and can abandon, resume and re
   const interrupted = replace(added);
   const settings = await interrupted.settings();
   await interrupted.kill();
-  await replace(added, [root, "--command-timeout=1s"]).fails(/timed out before the change was complete/);
+  await replace(added, [root, "--command-timeout=5s"]).fails(/timed out before the change was complete/);
   const resumed = replace(added);
   assert.deepEqual(await resumed.settings(), settings);
   // With this flag, a learner would otherwise promote itself.
