@@ -192,8 +192,6 @@ export class ApplyThread {
     this.#backend = backend;
     this.#auth = opened.auth;
     this.#store = store;
-    this.#growth = init.containGrowth === true ? monitorGrowth(init, dependencies, store) : undefined;
-    store.writeListener = this.#growth;
     store.recordListener = dependencies.recordListener;
     const shared = sharedParts(init, dependencies, opened);
     const { auth, authorizer, replies } = shared;
@@ -206,6 +204,7 @@ export class ApplyThread {
     const beforeRemoval = (revision: number) => this.#checkpointer?.beforeRemoval(revision);
     const compactor = newCompactor(init, dependencies, shared, { isBusy, firstUnread, beforeRemoval, wake, fatal });
     this.#compactor = compactor;
+    this.#growth = init.containGrowth === true ? monitorGrowth(init, dependencies, opened, compactor) : undefined;
     const yieldNow = yieldFunction(dependencies);
     const slices = { send: reply, yield: yieldNow, fatal };
     const sampler = new StateSampler({ ...shared, ...slices, compactor, isBusy });
@@ -307,11 +306,16 @@ export class ApplyThread {
       }
       case "sizes": {
         const compaction = { compactRevision: this.#store.compactRevision, isCompacting: this.#compactor.isRunning };
-        const growth = message.restriction === undefined ? undefined : this.#growth?.growth(message.restriction);
-        const sizes = { ...this.#backend.sizes(0), ...compaction, growth };
+        const sizes = { ...this.#backend.sizes(0), ...compaction };
         this.#dependencies.post({ type: "sizes", sizes });
         return false;
       }
+      case "growth":
+        void this.#growth!.growth().then(
+          (growth) => this.#dependencies.post({ type: "growth", growth }),
+          (error: unknown) => this.#fail(error, false),
+        );
+        return false;
       case "quarantined":
         this.#loop.quarantined();
         return false;
@@ -367,6 +371,7 @@ export class ApplyThread {
       this.#loop.end();
       this.#compactor.stop();
       this.#sampler.stop();
+      this.#growth?.stop();
       this.#accessEvents.stop();
       await this.#checkpointer?.end();
       await this.#backend.close();
@@ -456,11 +461,15 @@ function sharedParts(init: ApplyInit, { clock, logger }: ApplyDependencies, open
   };
 }
 
-function monitorGrowth(init: ApplyInit, dependencies: ApplyDependencies, store: MvccStore): GrowthMonitor {
-  const { registry, schedule } = dependencies;
+function monitorGrowth(
+  init: ApplyInit,
+  dependencies: ApplyDependencies,
+  { store, backend }: OpenedState,
+  compactor: Compactor,
+): GrowthMonitor {
   const quotaBytes = quotaBytesOf(init.quotaBackendBytes);
-  addLargestPrefixes(registry, store);
-  return new GrowthMonitor({ store, quotaBytes, prng: prngOf(dependencies), schedule });
+  addLargestPrefixes(dependencies.registry, store);
+  return new GrowthMonitor({ store, backend, compactor, quotaBytes, yield: yieldFunction(dependencies) });
 }
 
 function newCompactor(

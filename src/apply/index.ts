@@ -47,7 +47,6 @@ export type {
   ApplyInit,
   DatabaseSizes,
   Growth,
-  Restriction,
   FromApply,
   ProfileResponse,
   RebuildRequest,
@@ -58,5 +57,6 @@ export type {
 } from "./messages/control.js";
 export { ApplyThread, type ApplyLimits, type BackendEvents } from "./apply-thread.js";
 export { anonymousCaller, callersMax, invalidTokenCaller } from "./requests/authorizer.js";
-export { bytesOfLatin1, isSpecific } from "./growth/prefixes.js";
+export { warningShare } from "./growth/growth-monitor.js";
+export { bytesOfLatin1 } from "./growth/prefixes.js";
 export { containedFileFactor, Quota, quotaBytesOf, requestCost } from "./write/quota.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { existsSync, rmSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
@@ -102,15 +102,17 @@ test("the flooded prefix is restricted at the quota, until the database is just 
   assert.deepEqual(await alarmsOf(member), []);
 });
 
-test("a key's old revisions count, a restart keeps the restriction, and a second flood ends in NOSPACE", async (t) => {
+test("a key's old revisions count, and a restart neither lifts the restriction nor renews the reserve", async (t) => {
   const [client, member] = await start(t);
   assert.equal(await flood(client, () => "run8status"), containing("run8status"));
-  await until(() => existsSync(join(member.dataDir, "member", "contained-prefixes")), "the restriction is saved");
+  assert.equal(await flood(client, (i) => `second${i}`, 80), null);
   await member.member!.stop();
   await member.relaunch().ready();
+  await member.member!.waitForLog("a prefix is filling the database");
   await assert.rejects(member.put("run8status", ""), /are filling the database/);
-  assert.equal(await flood(client, (i) => `second${i}`, 80), null);
-  assert.equal(await flood(client, (i) => `second${i}`, 1000), noSpace);
+  await flood(client, (i) => `second${i}`, 40);
+  await member.member!.waitForLog("containment cannot keep it writable");
+  assert.equal(await flood(client, () => otherKey, 1), noSpace);
   assert.notDeepEqual(await alarmsOf(member), []);
 
   await member.member!.stop();
@@ -152,12 +154,11 @@ test("the only application gets etcd's error and alarm", async (t) => {
 test("every member restricts the prefix: a follower, a new leader, and one that has not seen the flood", async (t) => {
   const [client, , cluster] = await start(t, [ours, ours, ours]);
   assert.equal(await flood(client, (i) => `/large/${i}`, 600), null);
-  assert.equal(await flood(client, (i) => `/flood/${i}`), containing("/flood/"));
+  assert.equal(await flood(client, (i) => `/flood/${i % 5}`), containing("/flood/"));
   assert.equal(await flood(client, (i) => `/large/${i}`, 20), null);
   const leader = await cluster.leader();
   const [follower, forgetful] = cluster.members.filter((each) => each !== leader) as [ClusterMember, ClusterMember];
   await forgetful.member!.stop();
-  rmSync(join(forgetful.dataDir, "member", "contained-prefixes"), { force: true });
   await forgetful.relaunch().ready();
   await leader.call("Maintenance/MoveLeader", { targetID: await follower.id() });
   for (const member of cluster.members) {

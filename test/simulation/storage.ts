@@ -257,7 +257,6 @@ export class SimulatedStorage {
   readonly #files: MemberStorage["files"] = {
     read: (path) => this.#process.member.files.get(path) ?? fail(systemError("ENOENT")),
     write: (path, content) => this.#write(2, () => this.#process.member.files.set(path, Buffer.from(content))),
-    remove: (path) => this.#write(1, () => this.#process.member.files.delete(path)),
   };
 
   readonly #snapshots: MemberStorage["peerSnapshots"] = {

@@ -1,117 +1,115 @@
 /**
- * Samples the puts that are applied, in proportion to their size, and forgets those that a compaction removes. The
- * samples thus show what has made the database grow, whether by new keys or by old revisions. The main thread's
- * `Containment` asks for the result.
+ * Determines what has filled the database, for the main thread's `Containment`. The result follows from the stored
+ * records alone, so a member that has restarted or received a snapshot agrees with one that has seen every write.
+ * See docs/internals/storage-internals.md.
  *
- * Thread: apply. It only observes, so it cannot make members differ.
+ * Thread: apply. It only reads, so it cannot make members differ.
  */
-import { latin1Of, type Prng } from "../../platform/base/index.js";
-import type { MvccStore, WriteListener } from "../../storage/mvcc/index.js";
-import type { Growth, Restriction } from "../messages/control.js";
+import type { Backend, BackendSizes } from "../../storage/backend/index.js";
+import type { MvccStore } from "../../storage/mvcc/index.js";
+import type { Growth, ResponsiblePrefix } from "../messages/control.js";
 import { bytesOfLatin1 } from "./prefixes.js";
+import { RecordSamples, type Sample } from "./record-samples.js";
 import { responsiblePrefix } from "./responsible-prefix.js";
 
+/** Share of the quota that must be in use before any record is read, and a prefix is named. */
+export const warningShare = 0.8;
 /** The newest data, in which the responsible prefix is sought, as a share of the quota. */
 const newestShare = 0.2;
-/** Number of samples that represent a full database. No more are kept. */
-const samplesMax = 2048;
-/** Fewer samples than these could be a coincidence. */
-const samplesMin = 16;
-/** Number of current keys that are looked up if there are too few samples. */
-const probes = 128;
-const keyBytesMax = 512;
-/** Approximate size of a record without its key and value. */
-const recordBytes = 48;
+const slice = { records: 1000, bytes: 4 << 20 } as const;
 
-/** A record that stands for a fixed number of stored bytes. A large record appears several times. */
-interface Sample {
-  readonly key: string;
-  readonly revision: number;
-}
+type Cause = Pick<Growth, "responsible" | "othersBytes">;
+const unknownCause: Cause = { responsible: null, othersBytes: 0 };
 
 interface GrowthMonitorOptions {
   readonly store: MvccStore;
+  readonly backend: Backend;
+  readonly compactor: { readonly isRunning: boolean };
   readonly quotaBytes: number;
-  readonly prng: Prng;
-  readonly schedule: (run: () => void) => void;
+  readonly yield: () => Promise<void>;
 }
 
-export class GrowthMonitor implements WriteListener {
+export class GrowthMonitor {
   readonly #options: GrowthMonitorOptions;
-  readonly #bytesPerSample: number;
-  /** Oldest first. */
-  #samples: Sample[] = [];
-  #bytesUntilSample = 0;
-  #compactRevision = -1;
-  #epoch: number;
-  #isScheduled = false;
+  #sampled: RecordSamples;
+  #sampledGeneration = "";
+  #isStopped = false;
 
   constructor(options: GrowthMonitorOptions) {
     this.#options = options;
-    this.#bytesPerSample = Math.ceil(options.quotaBytes / samplesMax);
-    this.#epoch = options.store.epoch;
+    this.#sampled = new RecordSamples(options.backend, options.quotaBytes);
   }
 
-  keyWritten(bytes: Uint8Array, keyStart: number, keyEnd: number, valueBytes: number, revision: number): void {
-    if (valueBytes === -1) return;
-    this.#bytesUntilSample -= recordBytes + keyEnd - keyStart + valueBytes;
-    if (this.#bytesUntilSample <= 0)
-      this.#sample(latin1Of(bytes.subarray(keyStart, Math.min(keyEnd, keyStart + keyBytesMax))), revision);
-  }
-
-  growth(restriction: Restriction | null): Growth {
-    const { store } = this.#options;
-    this.#forget();
-    const isOther = ({ key, revision }: Sample): boolean =>
-      restriction !== null && revision > restriction.revision && !key.startsWith(restriction.prefix);
-    const countKeys = (prefix: string): number => store.usageOf(bytesOfLatin1(prefix)).keys;
-    const keys = this.#newest().map(({ key }) => key);
+  /** Only one call may be pending. Rejects if a record is corrupt. */
+  async growth(): Promise<Growth> {
+    const { store, backend, compactor, quotaBytes } = this.#options;
+    const [sizes, generation] = [backend.sizes(0), this.#generation];
+    const isCompacting = compactor.isRunning || store.pendingCompactions.length > 0;
+    // A warning can wait for the end of a compaction, but a restriction cannot, because the next one may follow at once.
+    const isNeeded = sizes.inUse >= (isCompacting ? 1 : warningShare) * quotaBytes;
+    if (isNeeded) await this.#sample(sizes.packed);
     return {
-      revision: store.currentRevision,
-      responsible: responsiblePrefix(keys, countKeys),
-      othersBytes: this.#samples.filter(isOther).length * this.#bytesPerSample,
+      ...(isNeeded ? this.#cause(sizes) : unknownCause),
+      totalBytes: sizes.total,
+      inUseBytes: sizes.inUse,
+      isProvisional: isCompacting || generation !== this.#generation,
     };
   }
 
-  #newest(): readonly Sample[] {
-    const { store, quotaBytes } = this.#options;
-    if (this.#samples.length >= samplesMin) return this.#samples.slice(-Math.ceil(newestShare * samplesMax));
-    // The member has just started or installed a snapshot, and knows only the current keys. If they are too small to
-    // have caused the growth, it was old revisions.
-    const share = (newestShare * quotaBytes) / store.liveBytes;
-    if (share > 1) return [];
-    const current = Array.from({ length: probes }, (_, i): Sample => {
-      const key = store.keyAtLiveByte((i * store.liveBytes) / probes);
-      store.findKey(key, 0, key.length, 0);
-      return { key: latin1Of(key.subarray(0, keyBytesMax)), revision: store.foundModRevision };
-    });
-    return current.sort((a, b) => a.revision - b.revision).slice(-Math.max(samplesMin, Math.ceil(share * probes)));
+  /** Must be called before the backend is closed. */
+  stop(): void {
+    this.#isStopped = true;
   }
 
-  #sample(key: string, revision: number): void {
-    const { prng, schedule } = this.#options;
-    while (this.#bytesUntilSample <= 0) {
-      if (this.#samples.push({ key, revision }) > samplesMax) this.#samples.shift();
-      // A fixed distance could always hit the same one of several clients that take turns.
-      this.#bytesUntilSample += this.#bytesPerSample * (0.5 + prng.uint32() / 2 ** 32);
+  /** Changes with each snapshot, and when a compaction begins or ends. Otherwise records are only appended. */
+  get #generation(): string {
+    const { store, compactor } = this.#options;
+    return [store.epoch, store.compactRevision, store.pendingCompactions.length, compactor.isRunning].join();
+  }
+
+  /** Extends the samples to the first `bytes` of the records. */
+  async #sample(bytes: number): Promise<void> {
+    const { backend, quotaBytes, yield: yieldNow } = this.#options;
+    if (this.#sampledGeneration !== this.#generation) this.#sampled = new RecordSamples(backend, quotaBytes);
+    this.#sampledGeneration = this.#generation;
+    let hasFlushed = false;
+    while (this.#sampled.bytes < bytes && !this.#isStopped) {
+      const records = await backend.verifyRecords(this.#sampled.position, slice);
+      if (this.#isStopped || (records.length === 0 && hasFlushed)) return;
+      for (const record of records) this.#sampled.add(record);
+      // The sizes can include a commit that the reader threads see only after its flush.
+      hasFlushed = records.length === 0;
+      await (hasFlushed ? backend.flush() : yieldNow());
     }
-    if (!this.#isScheduled) schedule(this.#forget);
-    this.#isScheduled = true;
   }
 
-  /** Drops the samples that a compaction has removed, and all of them after a snapshot has skipped newer writes. */
-  readonly #forget = (): void => {
-    const { store } = this.#options;
-    const { compactRevision, epoch } = store;
-    this.#isScheduled = false;
-    if (epoch !== this.#epoch) this.#samples = [];
-    this.#epoch = epoch;
-    if (compactRevision === this.#compactRevision || store.pendingCompactions.length > 0) return;
-    this.#compactRevision = compactRevision;
-    this.#samples = this.#samples.filter(
-      ({ key, revision }) =>
-        revision > compactRevision ||
-        (store.findKey(bytesOfLatin1(key), 0, key.length, compactRevision) && store.foundModRevision === revision),
-    );
-  };
+  #cause({ inUse, packed }: BackendSizes): Cause {
+    const { store, quotaBytes } = this.#options;
+    const { samples, bytesPerSample } = this.#sampled;
+    // The samples before `end` fill the quota. Later ones are in the reserve, and must not shift the blame.
+    const end = Math.min(samples.length, Math.round((Math.min(1, quotaBytes / inUse) * packed) / bytesPerSample));
+    const start = end - Math.ceil(newestShare * Math.max(end, quotaBytes / bytesPerSample));
+    // Something other than keys takes the space, such as leases.
+    if (start < 0) return unknownCause;
+    const newestOf = (ordered: readonly Sample[]): ResponsiblePrefix | null =>
+      responsiblePrefix(
+        ordered.slice(start, end).map(({ key }) => key),
+        (prefix) => store.usageOf(bytesOfLatin1(prefix)).keys,
+      );
+    // Once the previous values are compacted, an update only holds the space that its key has had since its creation.
+    const addedAt = ({ revision, createRevision }: Sample): number =>
+      revision > store.compactRevision ? revision : (createRevision ?? revision);
+    const added = samples.toSorted((a, b) => addedAt(a) - addedAt(b));
+    const responsible = newestOf(added);
+    if (responsible === null || isInDoubt(responsible, newestOf(samples), samples)) return unknownCause;
+    const isOthersPut = ({ key, createRevision }: Sample): boolean =>
+      createRevision !== null && !key.startsWith(responsible.prefix);
+    return { responsible, othersBytes: added.slice(end).filter(isOthersPut).length * bytesPerSample };
+  }
+}
+
+/** Returns whether a separate, larger prefix was updated last. Its values may have grown, which no record shows any more. */
+function isInDoubt(added: ResponsiblePrefix, updated: ResponsiblePrefix | null, samples: readonly Sample[]): boolean {
+  const sizeOf = ({ prefix }: ResponsiblePrefix): number => samples.filter(({ key }) => key.startsWith(prefix)).length;
+  return updated !== null && !added.prefix.startsWith(updated.prefix) && sizeOf(updated) > sizeOf(added);
 }

@@ -13,8 +13,8 @@ class SlowBackend extends MemoryBackend {
   readonly running: { end: () => void; fail: (error: Error) => void }[] = [];
   started = 0;
 
-  override sizes(): { total: number; inUse: number; inUseOnDisk: number } {
-    return { total: 10_000, inUse: 4000, inUseOnDisk: 4000 };
+  override sizes(): { total: number; inUse: number; inUseOnDisk: number; packed: number } {
+    return { total: 10_000, inUse: 4000, inUseOnDisk: 4000, packed: 0 };
   }
 
   override defragment(): Promise<void> {

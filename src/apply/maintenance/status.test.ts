@@ -10,8 +10,8 @@ import { clusterId, memberId, Harness } from "../harness.test-support.js";
 import { encodeStatus, type StatusSources } from "./status.js";
 
 class SizedBackend extends MemoryBackend {
-  override sizes(): { total: number; inUse: number; inUseOnDisk: number } {
-    return { total: 8192, inUse: 4096, inUseOnDisk: 4096 };
+  override sizes(): { total: number; inUse: number; inUseOnDisk: number; packed: number } {
+    return { total: 8192, inUse: 4096, inUseOnDisk: 4096, packed: 0 };
   }
 }
 

@@ -291,6 +291,7 @@ export type FromApply =
   | { readonly type: "samples"; readonly samples: readonly StateSample[] }
   | { readonly type: "rootHash"; readonly hash: Uint8Array }
   | { readonly type: "sizes"; readonly sizes: DatabaseSizes }
+  | { readonly type: "growth"; readonly growth: Growth }
   | { readonly type: "reusable"; readonly space: ReusableSpace }
   | { readonly type: "tombstones"; readonly id: number; readonly bytes: number }
   /** Response to "flush": everything applied before the request is now in the file. */
@@ -335,8 +336,10 @@ export type ToApply =
   | { readonly type: "hashAt"; readonly id: number; readonly revision: number }
   /** Requests the hashes stored by compactions. The response is "hashes". */
   | { readonly type: "keptHashes"; readonly id: number }
-  /** Requests the current sizes of the database, and its growth unless `restriction` is undefined. The response is "sizes". */
-  | { readonly type: "sizes"; readonly restriction: Restriction | null | undefined }
+  /** Requests the current sizes of the database. The response is "sizes". */
+  | { readonly type: "sizes" }
+  /** Asks what has filled the database. Requires --contain-growth. The response is "growth". */
+  | { readonly type: "growth" }
   /** Requests the free pages of the database. The response is "reusable". */
   | { readonly type: "reusable" }
   /** Requests the disk space that a delete would take. The response is "tombstones". */
@@ -354,8 +357,6 @@ export type ToApply =
 export interface DatabaseSizes extends BackendSizes {
   readonly compactRevision: number;
   readonly isCompacting: boolean;
-  /** Present on request, with --contain-growth. */
-  readonly growth: Growth | undefined;
 }
 
 /** The prefix that holds most of the newest data. */
@@ -366,20 +367,16 @@ export interface ResponsiblePrefix {
   readonly isSeparable: boolean;
 }
 
-/** A prefix under which --contain-growth rejects puts. */
-export interface Restriction {
-  /** One character per byte. */
-  readonly prefix: string;
-  /** The store's revision when the restriction began. */
-  readonly revision: number;
-}
-
-/** What has made the database grow, as of `revision`. */
+/** The sizes of the database, and what has made it grow. */
 export interface Growth {
-  readonly revision: number;
+  readonly totalBytes: number;
+  readonly inUseBytes: number;
+  /** Null if the database is far below its quota, or if the records single out no prefix. */
   readonly responsible: ResponsiblePrefix | null;
-  /** Size of the puts outside the restricted prefix since the restriction began, except those compacted away. */
+  /** Size of the puts above the quota that are outside the responsible prefix. */
   readonly othersBytes: number;
+  /** Whether a compaction or a snapshot was removing records at the time. */
+  readonly isProvisional: boolean;
 }
 
 /** A summary of the replicated state after the entry at `index`. Peers exchange it as JSON. */

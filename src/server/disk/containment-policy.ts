@@ -1,8 +1,6 @@
 /** The decisions of --contain-growth (docs/containment.md), as a pure function. All shares are shares of the quota. */
-import { containedFileFactor, type Growth, type Restriction } from "../../apply/index.js";
+import { containedFileFactor, type Growth } from "../../apply/index.js";
 
-/** Size in use from which the responsible prefix is reported. */
-export const warningShare = 0.8;
 /** What other clients may add above the quota. */
 const reserveShare = 0.1;
 /** Free disk space without which the quota is not exceeded, because the remedy includes a defragmentation. */
@@ -16,35 +14,34 @@ export type ContainmentState =
   /** Like "open", but near the quota, and `prefix` is responsible. */
   | { readonly name: "warned"; readonly prefix: string }
   /** At the quota. Puts under the prefix are rejected, and other clients use the reserve. */
-  | { readonly name: "restricted"; readonly restriction: Restriction; readonly hasRoomForDeletions: boolean }
+  | { readonly name: "restricted"; readonly prefix: string; readonly hasRoomForDeletions: boolean }
   /** At the quota, and containment cannot help. The next write raises NOSPACE, as in etcd. */
   | { readonly name: "full" };
 
 export interface Observations extends Growth {
   readonly quotaBytes: number;
-  readonly totalBytes: number;
-  readonly inUseBytes: number;
   readonly diskFreeBytes: number;
 }
 
+/** The current state matters only while the observations are provisional. */
 export function nextContainment(current: ContainmentState, seen: Observations): ContainmentState {
-  const { quotaBytes, inUseBytes, responsible, revision } = seen;
+  const { quotaBytes, inUseBytes, responsible, isProvisional } = seen;
   if (inUseBytes < quotaBytes) {
-    const isNear = inUseBytes >= warningShare * quotaBytes;
-    return isNear && responsible !== null ? { name: "warned", prefix: responsible.prefix } : { name: "open" };
+    if (isProvisional && current.name === "warned") return current;
+    return responsible === null ? { name: "open" } : { name: "warned", prefix: responsible.prefix };
   }
   // The distance to the nearer of the two limits above the quota.
   const roomBytes = Math.min(
     containedFileFactor * quotaBytes - seen.totalBytes,
     seen.diskFreeBytes - diskShareMin * quotaBytes,
   );
-  if (current.name === "full" || roomBytes < 0) return { name: "full" };
+  if (roomBytes < 0) return { name: "full" };
   const hasRoomForDeletions = roomBytes >= deletionMarginShare * quotaBytes;
-  if (current.name === "restricted") {
-    // Neither deletions nor the prefix's own writes use the reserve. Nor does a put that has only replaced a value.
-    const usedBytes = Math.min(seen.othersBytes, inUseBytes - quotaBytes);
-    return usedBytes < reserveShare * quotaBytes ? { ...current, hasRoomForDeletions } : { name: "full" };
-  }
-  if (responsible?.isSeparable !== true) return { name: "full" };
-  return { name: "restricted", restriction: { prefix: responsible.prefix, revision }, hasRoomForDeletions };
+  if (isProvisional && current.name === "restricted") return { ...current, hasRoomForDeletions };
+  // Compressed puts take less of the reserve than their size.
+  const usedBytes = Math.min(seen.othersBytes, inUseBytes - quotaBytes);
+  if (responsible?.isSeparable === true && usedBytes < reserveShare * quotaBytes)
+    return { name: "restricted", prefix: responsible.prefix, hasRoomForDeletions };
+  // A compaction is the remedy, so it must not cause the alarm.
+  return isProvisional ? current : { name: "full" };
 }

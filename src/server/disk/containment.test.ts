@@ -4,16 +4,13 @@ import { emptyProgress } from "../../apply/index.js";
 import { silentLogger } from "../../platform/base/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { Containment } from "./containment.js";
-import { systemFiles } from "./state-files.js";
 
 test("the file may exceed the quota only while half of the quota is free on the disk", () => {
   const disk = { freeBytes: 50 };
   const containment = new Containment({
     quotaBytes: 100,
-    path: "",
-    files: systemFiles,
     // The limit must not depend on a response from the apply thread.
-    apply: { progress: emptyProgress(), sizes: () => new Promise(() => {}) },
+    apply: { progress: emptyProgress(), growth: () => new Promise(() => {}) },
     disk,
     registry: new Registry(),
     logger: silentLogger,

@@ -4,26 +4,22 @@
  *
  * Thread: main.
  */
-import { bytesOfLatin1, containedFileFactor, isSpecific, type Restriction } from "../../apply/index.js";
+import { bytesOfLatin1, containedFileFactor, warningShare } from "../../apply/index.js";
 import { hasPrefix, quoteBytes, type Logger } from "../../platform/base/index.js";
 import type { Registry, Value } from "../../platform/metrics/index.js";
 import { containedPrefixError, type EtcdError } from "../../proto/errors/index.js";
 import { PutFields, type TxnRequest } from "../../proto/index.js";
 import type { ApplyClient } from "../requests/apply-client.js";
-import { diskShareMin, nextContainment, warningShare, type ContainmentState } from "./containment-policy.js";
+import { diskShareMin, nextContainment, type ContainmentState } from "./containment-policy.js";
 import type { DiskSpace } from "./disk-space.js";
 import { isKubernetesDeletion } from "./kubernetes-deletion.js";
-import type { StateFiles } from "./state-files.js";
 
 /** Between ticks, the state is updated whenever this member's clients have sent this share of the quota. */
 const updateShare = 0.005;
 
 interface ContainmentOptions {
   readonly quotaBytes: number;
-  /** The file that keeps the restriction across a restart, after which the recent growth is unknown. */
-  readonly path: string;
-  readonly files: StateFiles;
-  readonly apply: Pick<ApplyClient, "progress" | "sizes">;
+  readonly apply: Pick<ApplyClient, "progress" | "growth">;
   readonly disk: Pick<DiskSpace, "freeBytes">;
   readonly registry: Registry;
   readonly logger: Logger;
@@ -31,22 +27,18 @@ interface ContainmentOptions {
 
 const quoted = (prefix: string): string => quoteBytes(bytesOfLatin1(prefix));
 const labelOf = (prefix: string): string => quoted(prefix).slice(1, -1);
-const restrictionOf = (state: ContainmentState): Restriction | null =>
-  state.name === "restricted" ? state.restriction : null;
-const warningOf = (state: ContainmentState): string | null => (state.name === "warned" ? state.prefix : null);
+const prefixOf = (state: ContainmentState): string | null => ("prefix" in state ? state.prefix : null);
 
 export class Containment {
   readonly #options: ContainmentOptions;
   readonly #rejected: Value;
-  #state: ContainmentState;
-  #saving = Promise.resolve();
+  #state: ContainmentState = { name: "open" };
   #bytesSinceUpdate = 0;
   #isUpdating = false;
 
   constructor(options: ContainmentOptions) {
     const { registry } = options;
     this.#options = options;
-    this.#state = readState(options);
     this.#rejected = registry.counter("etcd_contained_requests_total");
     const contained = registry.gaugeVector("etcd_contained_prefix");
     const growing = registry.gaugeVector("etcd_growing_prefix");
@@ -54,7 +46,7 @@ export class Containment {
       const state = this.#state;
       contained.clear();
       growing.clear();
-      if (state.name === "restricted") contained.with({ prefix: labelOf(state.restriction.prefix) }).set(1);
+      if (state.name === "restricted") contained.with({ prefix: labelOf(state.prefix) }).set(1);
       if (state.name === "warned") growing.with({ prefix: labelOf(state.prefix) }).set(1);
     });
     void this.#update();
@@ -73,7 +65,7 @@ export class Containment {
     const state = this.#state;
     // The reported size lets the first put after a compaction succeed, before the state is updated.
     if (state.name === "restricted" && apply.progress.dbSizeInUse >= quotaBytes) {
-      const { prefix } = state.restriction;
+      const { prefix } = state;
       const isExempt = state.hasRoomForDeletions && !(request instanceof PutFields) && isKubernetesDeletion(request);
       if (!isExempt && putsUnder(request, bytesOfLatin1(prefix))) {
         this.#rejected.value++;
@@ -97,14 +89,11 @@ export class Containment {
     const before = this.#state;
     this.#isUpdating = true;
     this.#bytesSinceUpdate = 0;
-    const { total: totalBytes, inUse: inUseBytes, growth } = await apply.sizes(restrictionOf(before));
-    const seen = { ...growth!, quotaBytes, totalBytes, inUseBytes, diskFreeBytes: disk.freeBytes };
-    this.#state = nextContainment(before, seen);
+    const growth = await apply.growth();
+    this.#state = nextContainment(before, { ...growth, quotaBytes, diskFreeBytes: disk.freeBytes });
     this.#isUpdating = false;
-    if (this.#state.name !== before.name || warningOf(this.#state) !== warningOf(before))
-      this.#log(before, { "in-use-bytes": inUseBytes, "quota-size-bytes": quotaBytes });
-    // A stalled disk must not delay the next update.
-    if (restrictionOf(this.#state) !== restrictionOf(before)) this.#saving = this.#saving.then(() => this.#save());
+    if (this.#state.name !== before.name || prefixOf(this.#state) !== prefixOf(before))
+      this.#log(before, { "in-use-bytes": growth.inUseBytes, "quota-size-bytes": quotaBytes });
   }
 
   #log(before: ContainmentState, sizes: Record<string, number>): void {
@@ -114,22 +103,11 @@ export class Containment {
     if (state.name === "full")
       return logger.warn("the database is at its quota, and containment cannot keep it writable", sizes);
     if (state.name === "restricted")
-      return logger.warn("a prefix is filling the database; rejecting puts under it", about(state.restriction.prefix));
+      return logger.warn("a prefix is filling the database; rejecting puts under it", about(state.prefix));
     if (before.name === "restricted")
-      logger.info("the database has room again; accepting puts under the prefix", about(before.restriction.prefix));
+      logger.info("the database has room again; accepting puts under the prefix", about(before.prefix));
     if (state.name === "warned")
       logger.warn("the database is near its quota, and one prefix holds most of the newest data", about(state.prefix));
-  }
-
-  async #save(): Promise<void> {
-    const { path, files, logger } = this.#options;
-    const restriction = restrictionOf(this.#state);
-    try {
-      if (restriction === null) await files.remove(path);
-      else await files.write(path, JSON.stringify(restriction));
-    } catch (error) {
-      logger.warn("failed to save the restricted prefix", { path, error: (error as Error).message });
-    }
   }
 }
 
@@ -140,17 +118,4 @@ function putsUnder(request: PutFields | TxnRequest, prefix: Uint8Array): boolean
       ? hasPrefix(op.value.key, 0, op.value.key.length, prefix)
       : op?.case === "requestTxn" && putsUnder(op.value, prefix),
   );
-}
-
-/** Without a valid file, the responsible prefix is determined again. */
-function readState({ path, files }: ContainmentOptions): ContainmentState {
-  try {
-    const { prefix, revision } = JSON.parse(files.read(path).toString()) as Restriction;
-    const isValid = typeof prefix === "string" && isSpecific(prefix) && revision > 0;
-    return isValid
-      ? { name: "restricted", restriction: { prefix, revision }, hasRoomForDeletions: false }
-      : { name: "open" };
-  } catch {
-    return { name: "open" };
-  }
 }

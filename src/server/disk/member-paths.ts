@@ -51,8 +51,6 @@ export interface MemberPaths {
   readonly historyFile: string;
   /** Exists once the member has diverged from a quorum of its cluster. */
   readonly quarantineMark: string;
-  /** Exists while --contain-growth restricts a prefix. */
-  readonly containmentFile: string;
   /** Exists while the database and WAL are being replaced; see file-switch.ts. */
   readonly switchMark: string;
   /** Where --rejoin-after-loss moves the previous `member` directory. */
@@ -90,7 +88,6 @@ export function memberPaths(dataDir: string, walDir: string): MemberPaths {
     lowDiskMark: join(memberDir, "shortage"),
     historyFile: join(memberDir, "backup-lineage"),
     quarantineMark: join(memberDir, "quarantine"),
-    containmentFile: join(memberDir, "contained-prefixes"),
     switchMark: join(memberDir, "switch"),
     asideDir: join(dataDir, "member.lost"),
     rejoinMark: join(dataDir, "rejoin"),

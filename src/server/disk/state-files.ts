@@ -9,7 +9,6 @@ export interface StateFiles {
   read(path: string): Buffer;
   /** Replaces the file atomically and durably. */
   write(path: string, content: Uint8Array | string): Promise<void>;
-  remove(path: string): Promise<void>;
 }
 
 export const systemFiles: StateFiles = {
@@ -21,5 +20,4 @@ export const systemFiles: StateFiles = {
     await rename(`${path}.tmp`, path);
     await syncDirectory(dirname(path));
   },
-  remove: (path) => rm(path, { force: true }),
 };

@@ -82,7 +82,7 @@ export class EtcdServer {
 
   private constructor(ports: MemberPorts, storage: MemberStorage, disk: DiskSpace, history: HistoryFile) {
     const { config } = ports;
-    const { identity, apply, paths } = storage;
+    const { identity, apply } = storage;
     this.#ports = ports;
     this.#storage = storage;
     this.#disk = disk;
@@ -104,7 +104,7 @@ export class EtcdServer {
     const defragmentations = (this.defragmentations = new Defragmentations(this.replies));
     const parts = { ...ports, ...storage, core, disk, defragmentations };
     this.containment = config.containGrowth
-      ? new Containment({ ...parts, quotaBytes: quotaBytesOf(config.quotaBackendBytes), path: paths.containmentFile })
+      ? new Containment({ ...parts, quotaBytes: quotaBytesOf(config.quotaBackendBytes) })
       : undefined;
     this.divergence = config.divergenceCheck ? this.#makeDivergenceCheck() : undefined;
     this.#maintenance = new AutoMaintenance({ ...parts, localId: identity.memberId });

@@ -55,7 +55,7 @@ export interface MemberStorage extends MemberState {
   readonly volumes: Pick<DataVolumes, "usage" | "reserve">;
   /** Measures the volume on which a defragmentation makes its copy. */
   readonly volumeSpace: () => Promise<VolumeSpace>;
-  readonly paths: Pick<MemberPaths, "historyFile" | "containmentFile">;
+  readonly paths: Pick<MemberPaths, "historyFile">;
   readonly files: StateFiles;
   readonly marks: MemberMarks;
   /** The snapshots that are exchanged with peers. */

@@ -4,14 +4,7 @@
  *
  * Thread: main.
  */
-import type {
-  ApplyInit,
-  DatabaseSizes,
-  Restriction,
-  FromApply,
-  ProfileResponse,
-  StateSample,
-} from "../../apply/index.js";
+import type { ApplyInit, DatabaseSizes, Growth, FromApply, ProfileResponse, StateSample } from "../../apply/index.js";
 import type { Logger, ProfileRequest } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import type { PeerHash } from "../../peer/index.js";
@@ -33,6 +26,7 @@ export type ApplyEvent = Exclude<
       | "metrics"
       | "hashes"
       | "sizes"
+      | "growth"
       | "reusable"
       | "tombstones"
       | "samples"
@@ -71,6 +65,7 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #pendingProfiles = new Map<number, (profile: string | null) => void>();
   /** Callers of `sizes`, in the order of their requests. */
   readonly #pendingSizes: ((sizes: DatabaseSizes) => void)[] = [];
+  readonly #pendingGrowth: ((growth: Growth) => void)[] = [];
   readonly #pendingReusable: ((space: ReusableSpace) => void)[] = [];
   readonly #pendingRootHashes: ((hash: Uint8Array) => void)[] = [];
   readonly #pendingSamples: ((samples: readonly StateSample[]) => void)[] = [];
@@ -189,10 +184,18 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   }
 
   /** Returns the current sizes of the database. Those in `progress` may predate the last commit of an idle member. */
-  sizes(restriction?: Restriction | null): Promise<DatabaseSizes> {
+  sizes(): Promise<DatabaseSizes> {
     return new Promise((resolve) => {
       this.#pendingSizes.push(resolve);
-      this.#worker.postMessage({ type: "sizes", restriction });
+      this.#worker.postMessage({ type: "sizes" });
+    });
+  }
+
+  /** See `GrowthMonitor.growth`. */
+  growth(): Promise<Growth> {
+    return new Promise((resolve) => {
+      this.#pendingGrowth.push(resolve);
+      this.#worker.postMessage({ type: "growth" });
     });
   }
 
@@ -270,6 +273,9 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
         return;
       case "sizes":
         this.#pendingSizes.shift()?.(message.sizes);
+        return;
+      case "growth":
+        this.#pendingGrowth.shift()?.(message.growth);
         return;
       case "reusable":
         this.#pendingReusable.shift()?.(message.space);

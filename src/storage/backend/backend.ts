@@ -77,6 +77,8 @@ export interface BackendSizes {
   readonly inUse: number;
   /** Like `inUse`, but with the padding. A copy of the database needs this much disk space. */
   readonly inUseOnDisk: number;
+  /** Uncompressed size of the records, with `recordOverheadBytes` for each. It does not depend on the page layout. */
+  readonly packed: number;
 }
 
 /**

@@ -79,4 +79,4 @@ export {
   type VolumeShares,
   type VolumeSpace,
 } from "./volume.js";
-export { reusableBytesFor, storedBytesOf } from "./sizes.js";
+export { recordOverheadBytes, reusableBytesFor, storedBytesOf } from "./sizes.js";

@@ -365,7 +365,7 @@ export class MemoryBackend implements Backend {
   }
 
   sizes(): BackendSizes {
-    return { total: this.#bytes, inUse: this.#bytes, inUseOnDisk: this.#bytes };
+    return { total: this.#bytes, inUse: this.#bytes, inUseOnDisk: this.#bytes, packed: this.#bytes };
   }
 
   /** There are no free pages in memory. */

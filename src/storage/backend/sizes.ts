@@ -8,7 +8,7 @@
 import type { BackendSizes, ReusableSpace } from "./backend.js";
 
 /** Minimum size of a record in a bbolt file without its value: the element header and the revision. */
-const recordOverheadBytes = 16 + 17;
+export const recordOverheadBytes = 16 + 17;
 const pageBytes = 4096;
 /** Upper estimate of what LMDB adds to an entry: its headers and our checksum. */
 const nodeOverheadBytes = 32;
@@ -28,10 +28,11 @@ export interface FileUsage {
   readonly recordBytes: number;
 }
 
+const packedBytesOf = ({ records, recordBytes }: FileUsage): number => records * recordOverheadBytes + recordBytes;
+
 /** Returns the padding, but never so much that the records would count as smaller than bbolt could store them. */
-export function paddingOf({ recordPagesBytes, overflowBytes, records, recordBytes }: FileUsage): number {
-  const packedBytes = records * recordOverheadBytes + recordBytes;
-  return Math.max(0, Math.min(overflowBytes / 2, recordPagesBytes - packedBytes));
+export function paddingOf(usage: FileUsage): number {
+  return Math.max(0, Math.min(usage.overflowBytes / 2, usage.recordPagesBytes - packedBytesOf(usage)));
 }
 
 /**
@@ -40,7 +41,8 @@ export function paddingOf({ recordPagesBytes, overflowBytes, records, recordByte
  */
 export function sizesOf(usage: FileUsage, paddingBytesPeak: number): BackendSizes {
   const inUse = usage.usedBytes - paddingOf(usage);
-  return { total: Math.max(inUse, usage.allocatedBytes - paddingBytesPeak), inUse, inUseOnDisk: usage.usedBytes };
+  const total = Math.max(inUse, usage.allocatedBytes - paddingBytesPeak);
+  return { total, inUse, inUseOnDisk: usage.usedBytes, packed: packedBytesOf(usage) };
 }
 
 /** Returns an upper estimate of the space that an entry of `bytes` takes in a newly built file. */

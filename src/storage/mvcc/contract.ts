@@ -132,11 +132,6 @@ export interface ValueListener {
   valueChanged(bytes: Uint8Array, keyStart: number, keyEnd: number, before: number, after: number): void;
 }
 
-/** Notified of each record that is written. `valueBytes` is −1 for a delete. It must not call the store. */
-export interface WriteListener {
-  keyWritten(bytes: Uint8Array, keyStart: number, keyEnd: number, valueBytes: number, revision: number): void;
-}
-
 /** Receives each record that is written: an encoded `KeyValue`, which is valid only during the call. */
 export type RecordListener = (record: Uint8Array, revision: number, isDelete: boolean) => void;
 

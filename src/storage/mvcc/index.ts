@@ -40,7 +40,6 @@ export {
   type TxnChanges,
   type ValueListener,
   type RecordListener,
-  type WriteListener,
 } from "./contract.js";
 export type { MvccStoreOptions } from "./store-options.js";
 export { History } from "./history.js";

@@ -19,7 +19,6 @@ import {
   type TxnChanges,
   type ValueListener,
   type RecordListener,
-  type WriteListener,
 } from "./contract.js";
 import type { MvccStoreOptions } from "./store-options.js";
 import { hashKv } from "./hash-kv.js";
@@ -96,8 +95,6 @@ export class MvccStore implements Revisions {
   changeListener: ChangeListener | undefined = undefined;
   /** Notified of value sizes if prefix quotas are configured (`PrefixQuotas`). */
   valueListener: ValueListener | undefined = undefined;
-  /** Observes writes without affecting them. */
-  writeListener: WriteListener | undefined = undefined;
   /** Set only while a tool replays a backup. */
   recordListener: RecordListener | undefined = undefined;
 
@@ -260,7 +257,6 @@ export class MvccStore implements Revisions {
     backend.endRecord(end);
     this.#options.keyLeases?.keyPut(bytes, keyStart, keyEnd, leaseLow, leaseHigh);
     this.valueListener?.valueChanged(bytes, keyStart, keyEnd, index.replacedBytes, valueEnd - valueStart);
-    this.writeListener?.keyWritten(bytes, keyStart, keyEnd, valueEnd - valueStart, revision);
     this.#changed(false);
   }
 
@@ -322,7 +318,6 @@ export class MvccStore implements Revisions {
     backend.endRecord(recordEnd);
     this.#options.keyLeases?.keyDeleted(bytes, start, end);
     this.valueListener?.valueChanged(bytes, start, end, this.#index.replacedBytes, -1);
-    this.writeListener?.keyWritten(bytes, start, end, -1, revision);
     this.#changed(true);
     return true;
   }
