@@ -404,6 +404,23 @@ test("a pin cannot be released twice", async (t) => {
   await backend.close();
 });
 
+test("consecutive reads share one pin, which ends at the next flush", async (t) => {
+  const backend = openIn(temporaryDirOf(t));
+  for (let main = 1; main <= 3; main++) {
+    writeRecord(backend, main, 0, false, Uint8Array.of(main));
+    backend.endEntry(main, 1);
+    await backend.flush();
+    await delay(0);
+    assert.equal(backend.openReads, 0);
+    const pin = backend.pinRecords()!;
+    pin.release();
+    assert.equal(backend.pinRecords(), pin);
+    assert.ok(pin.endMain > main);
+    pin.release();
+  }
+  await backend.close();
+});
+
 test("reads during writes share one transaction, which ends at the next flush", async (t) => {
   const backend = openIn(temporaryDirOf(t), { batchIntervalMs: 60_000 });
   // lmdb ends an ordinary read transaction with a timer of 0 ms, which runs before this one.

@@ -23,7 +23,7 @@ import type {
 } from "./backend.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, buckets, metaKey, type SmallBucket } from "./bucket.js";
-import { checksKey, checksumOf, checksumsModulus, corruptionError, Digests } from "./checks.js";
+import { checksKey, checksumOf, checksumsModulus, corruptionError, type Digests } from "./checks.js";
 import { CommitTimer } from "./commit-timer.js";
 import { GaplessScan } from "./gapless-scan.js";
 import { LmdbCommitter, type FlushedTransaction } from "./lmdb-committer.js";
@@ -318,12 +318,7 @@ export class LmdbBackend implements Backend {
   }
 
   pinRecords(): RecordPin | undefined {
-    const pin = this.#pins.acquire(this.#firstUnflushedMain);
-    const digests = pin?.state.digests() ?? null;
-    // A corrupt meta page can make native code take the previous commit for the newest one.
-    if (digests === null || Digests.consistentIndexOf(digests) >= this.#flushedIndex) return pin;
-    pin?.release();
-    return undefined;
+    return this.#pins.acquire(this.#firstUnflushedMain, this.#flushedIndex);
   }
 
   prefetchRecord(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean {
@@ -542,6 +537,7 @@ export class LmdbBackend implements Backend {
   /** Like `#swap`, but also discards queued changes and adopts the state of `fresh`. */
   #takeOver(fresh: LmdbBackend): void {
     this.#swap();
+    fresh.#pins.close();
     fresh.#stores.close();
     this.#flushedNumber = this.#queue.drop();
     this.#overlay.drop(this.#flushedNumber);

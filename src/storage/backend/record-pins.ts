@@ -3,7 +3,7 @@
  * an LMDB read transaction, so that its pages are not reused.
  *
  * A state can only be captured while no transaction is writing pages. It is therefore captured just before each one, and
- * serves all reads until that transaction is flushed.
+ * serves all reads until that transaction is flushed. If a read has captured it earlier, that pin is kept instead.
  *
  * Thread: the apply thread.
  */
@@ -12,6 +12,7 @@ import type { RecordSnapshot } from "../../platform/native/index.js";
 import type { LmdbCommitter } from "./lmdb-committer.js";
 import type { LmdbStores } from "./lmdb-stores.js";
 import type { RecordPin } from "./backend.js";
+import { Digests } from "./checks.js";
 
 class Pin implements RecordPin {
   readonly state: RecordSnapshot;
@@ -19,6 +20,7 @@ class Pin implements RecordPin {
   readonly #transaction: { done(): void };
   readonly #onUnused: (pin: Pin) => void;
   #isHeld = true;
+  #consistentIndex: number | undefined;
   users = 0;
 
   constructor(state: RecordSnapshot, endMain: number, transaction: { done(): void }, onUnused: (pin: Pin) => void) {
@@ -26,6 +28,13 @@ class Pin implements RecordPin {
     this.endMain = endMain;
     this.#transaction = transaction;
     this.#onUnused = onUnused;
+  }
+
+  /** The index of the last entry in the state, or Infinity if the state does not record it. */
+  get consistentIndex(): number {
+    if (this.#consistentIndex !== undefined) return this.#consistentIndex;
+    const digests = this.state.digests();
+    return (this.#consistentIndex = digests === null ? Infinity : Digests.consistentIndexOf(digests));
   }
 
   release(): void {
@@ -56,11 +65,13 @@ export class RecordPins {
   }
 
   /**
-   * Pins the newest state, or returns undefined if the file cannot be mapped. All records below `endMain` must be on disk.
+   * Pins the newest state, or returns undefined if the file cannot be mapped. All records below `endMain`, and all
+   * entries up to `flushedIndex`, must be on disk.
    */
-  acquire(endMain: number): RecordPin | undefined {
+  acquire(endMain: number, flushedIndex: number): RecordPin | undefined {
     if (this.#current === null && this.#committer.isSettled) this.#pin(endMain);
-    if (this.#current === null) return undefined;
+    // A corrupt meta page can make native code take the previous commit for the newest one.
+    if (this.#current === null || this.#current.consistentIndex < flushedIndex) return undefined;
     this.#current.users++;
     return this.#current;
   }
@@ -76,10 +87,7 @@ export class RecordPins {
   }
 
   readonly #onUnused = (pin: Pin): void => {
-    // Keep the pin while a transaction is writing pages, because the next read could not get a new one.
-    if (pin === this.#current && !this.#committer.isSettled) return;
-    if (pin === this.#current) this.#current = null;
-    this.#end(pin);
+    if (pin !== this.#current) this.#end(pin);
   };
 
   #end(pin: Pin): void {
