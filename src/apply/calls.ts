@@ -58,8 +58,6 @@ const slice: SliceLimits = { keys: 512, bytes: 256 << 10 };
 /** Maximum number of calls, and bytes of responses, in one iteration of the apply loop. */
 const turnCallsMax = 512;
 const turnBytesMax = 512 << 10;
-/** Bytes of responses after which a turn uses `ShortRanges`. Below that, waking a thread would only add latency. */
-const busyTurnBytes = 16 << 10;
 /** Smaller time slice for a read, enough for a few keys. Used while clients have too many unread replies. */
 const shortSlice: SliceLimits = { keys: 16, bytes: 64 << 10 };
 /**
@@ -521,7 +519,7 @@ export class Calls {
     const call = this.#shortRead;
     const { raftTerm, startMs } = header;
     const startedAt = this.#options.clock.now();
-    if (method === ReadMethod.Range && this.#passOn(callId, bytes, start, end))
+    if (method === ReadMethod.Range && this.#passOn())
       return void this.#recordRead({ method, startedAt, startMs }, oneRange, null, bytes, start, end);
     if (!call.start(method, callId, bytes, start, end, this.#options.authorizer)) {
       const isLargeRange = this.#largeRanges.shouldHandle(call.estimatedFullRecords);
@@ -543,12 +541,16 @@ export class Calls {
       this.#turnCalls += Math.ceil(milliseconds * callsPerDiskMs);
   }
 
-  /** Returns true if another thread will respond to the Range in `bytes[start, end)`. */
-  #passOn(callId: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const { authorizer, replies } = this.#options;
-    if (this.#shortRanges === null || replies.length < busyTurnBytes || this.#pressure.isActive) return false;
-    this.#range.read(bytes, start, end);
-    return authorizer.checkRead(this.#range) === null && this.#shortRanges.add(callId, this.#range);
+  /** Returns true if another thread will respond to the current call, which is a Range. */
+  #passOn(): boolean {
+    const shortRanges = this.#shortRanges;
+    const range = this.#range;
+    if (shortRanges === null || this.#pressure.isActive) return false;
+    const { callId, bytes, messageStart, messageEnd, recordStart, recordEnd, bytesLeft } = this.#records;
+    if (bytesLeft === 0 && !shortRanges.isBusy) return false;
+    range.read(bytes, messageStart, messageEnd);
+    const laterCalls = bytesLeft / (recordEnd - recordStart);
+    return this.#options.authorizer.checkRead(range) === null && shortRanges.add(callId, range, laterCalls);
   }
 
   #limitOf(request: Uint8Array): number {

@@ -410,6 +410,19 @@ for (const compresses of [false, true]) {
   });
 }
 
+test("gets that arrive together are passed on from the first, unless they are little work", async (t) => {
+  const { lmdb, caller } = await openPair(t, false, { hasSpareCores: true });
+  lmdb.applyAsFollower({ put: { key: keyOf(1), value: Buffer.alloc(4000) } });
+  await lmdb.backend.flush();
+  const get = callRecord(gatewayCallBit + 1, rangeMethod, encodeRangeRequest({ key: keyOf(1) }));
+  const servedAtOnce = (count: number): number => {
+    lmdb.accept(concat(Array.from({ length: count }, () => get)));
+    return lmdb.takeReplies().length;
+  };
+  assert.deepEqual([3, 8].map(servedAtOnce), [3, 0]);
+  for (let pending = 8; pending > 0;) pending -= (await caller.turn()).length;
+});
+
 test("the apply thread serves a get itself when it is idle, or in a long write, or the others are behind", async (t) => {
   const { lmdb, caller } = await openPair(t, false, { hasSpareCores: true, writeSlice: { keys: 1, bytes: 1 } });
   const key = keyOf(1);

@@ -20,10 +20,14 @@ const rangeBytesMax = 256 << 10;
 const batchMax = { calls: 256, bytes: 1 << 20 };
 /** Bytes counted for each record in addition to its key and value, for its other fields and for the time to find it. */
 const recordOverheadBytes = 512;
+/** Size of the other responses to be built at which the apply thread is busy. Below it, a wake-up only adds latency. */
+const busyBytes = 16 << 10;
 const pendingBytesMax = bufferBytes("shortRangeResponses");
 
 interface ShortRangesOptions extends SliceRefsOptions {
   readonly header: HeaderWriter;
+  /** The responses that the apply thread has built in this turn. */
+  readonly replies: { readonly length: number };
 }
 
 export class ShortRanges {
@@ -51,12 +55,22 @@ export class ShortRanges {
     return this.#bytes + this.#pendingBytes > 0;
   }
 
-  /** Adds an authorized range to the batch. Returns false if the caller must serve it. */
-  add(callId: number, range: RangeFields): boolean {
+  /** Whether enough responses are in progress that even a single call is passed on. */
+  get isBusy(): boolean {
+    return this.#calls > 0 || this.#options.replies.length + this.#pendingBytes >= busyBytes;
+  }
+
+  /**
+   * Adds an authorized range to the batch. Returns false if the caller must serve it. `laterCalls` estimates the number of
+   * calls that are waiting, whose responses are assumed to be as large as this one.
+   */
+  add(callId: number, range: RangeFields, laterCalls: number): boolean {
     const { store, header } = this.#options;
     const scan = this.#scan;
     if (this.#pendingBytes >= pendingBytesMax || store.changeCount > 0 || !isPlain(range)) return false;
-    if (!scan.find(range) || scan.bytes > rangeBytesMax || !this.#isMostlyInFile()) return false;
+    if (!scan.find(range) || scan.bytes > rangeBytesMax) return false;
+    const bytes = scan.bytes + scan.count * recordOverheadBytes;
+    if (!(this.isBusy || laterCalls * bytes >= busyBytes) || !this.#isMostlyInFile()) return false;
     const { records } = this.#refs;
     const scratch = this.#scratch;
     records.addFields(scratch, 0, header.write(store.currentRevision, scratch, 0));
@@ -64,7 +78,7 @@ export class ShortRanges {
     scratch[0] = countTag;
     records.addFields(scratch, 0, writeVarint(scan.count, scratch, 1));
     this.#callIds[this.#calls++] = callId;
-    this.#bytes += scan.bytes + scan.count * recordOverheadBytes;
+    this.#bytes += bytes;
     if (this.#calls === batchMax.calls || this.#bytes >= batchMax.bytes) this.dispatch();
     return true;
   }

@@ -175,6 +175,10 @@ export class CallBatchReader {
   get recordEnd(): number {
     return this.#next;
   }
+  /** Size of the records after the current one. */
+  get bytesLeft(): number {
+    return this.#end - this.#next;
+  }
   get callId(): number {
     return this.#view.getUint32(this.#start + 4, true);
   }
