@@ -84,6 +84,15 @@ export class KeyBytes {
     );
   }
 
+  /** Returns the key's six bytes from offset `from` on, padded with zeros, as a big-endian number. */
+  head(address: number, length: number, from: number): number {
+    const chunk = this.#chunkOf(address);
+    const at = offsetOf(address);
+    let head = 0;
+    for (let i = from; i < from + 6; i++) head = 256 * head + (i < length ? chunk[at + i]! : 0);
+    return head;
+  }
+
   /** Copies the key to the start of `target`. */
   copyInto(address: number, length: number, target: Uint8Array): void {
     const chunk = this.#chunkOf(address);
@@ -93,7 +102,10 @@ export class KeyBytes {
 
   /** Returns the length of the prefix that two stored keys share, up to `lengthMax`. */
   sharedLength(a: number, b: number, lengthMax: number): number {
-    const [aChunk, aStart, bChunk, bStart] = [this.#chunkOf(a), offsetOf(a), this.#chunkOf(b), offsetOf(b)];
+    const aChunk = this.#chunkOf(a);
+    const bChunk = this.#chunkOf(b);
+    const aStart = offsetOf(a);
+    const bStart = offsetOf(b);
     let length = 0;
     while (length < lengthMax && aChunk[aStart + length] === bChunk[bStart + length]) length++;
     return length;

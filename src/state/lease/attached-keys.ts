@@ -3,7 +3,7 @@
  * uses only typed arrays, so it needs about 60 bytes per key in addition to the key itself and gives the garbage
  * collector nothing to trace.
  */
-import { hashOfBytes, KeyBytes, sortInSlices } from "../../platform/base/index.js";
+import { ascending, hashOfBytes, KeyBytes, sortInSlices } from "../../platform/base/index.js";
 import { grown, type IdTable } from "./id-table.js";
 
 const sizeMin = 16;
@@ -177,19 +177,30 @@ export class AttachedKeys {
     }
   }
 
-  /** Compares the keys where they are stored, and skips the prefix that all of them share. */
+  /**
+   * Most comparisons use only the first bytes after the prefix that all keys share. The sort starts from the order of
+   * attachment, which is often close to key order.
+   */
   *#sortedItems(slot: number): Generator<undefined, Uint32Array> {
     const [names, address, length, first] = [this.#names, this.#address, this.#length, this.#first[slot]!];
     const items = new Uint32Array(this.#counts[slot]!);
     let shared = length[first] ?? 0;
     for (let item = first, count = 0; item !== none; item = this.#next[item]!) {
-      items[count++] = item;
+      items[items.length - ++count] = item;
       shared = names.sharedLength(address[first]!, address[item]!, Math.min(shared, length[item]!));
       if (count % stepsPerSlice === 0) yield;
     }
-    const before = (a: number, b: number): boolean =>
-      names.compare(address[a]!, length[a]!, address[b]!, length[b]!, shared) < 0;
-    return yield* sortInSlices(items, before, stepsPerSlice);
+    const heads = new Float64Array(items.length);
+    for (let at = 0; at < items.length; at++) {
+      heads[at] = names.head(address[items[at]!]!, length[items[at]!]!, shared);
+      if ((at + 1) % stepsPerSlice === 0) yield;
+    }
+    const compare = (a: number, b: number): number =>
+      names.compare(address[a]!, length[a]!, address[b]!, length[b]!, shared);
+    const before = (a: number, b: number): boolean => (heads[a]! - heads[b]! || compare(items[a]!, items[b]!)) < 0;
+    const order = yield* sortInSlices(ascending(items.length), before, stepsPerSlice);
+    for (let at = 0; at < order.length; at++) order[at] = items[order[at]!]!;
+    return order;
   }
 
   #find(hash: number, bytes: Uint8Array, start: number, end: number): number {
@@ -238,7 +249,7 @@ export class AttachedKeys {
     const slot = this.#slot[item]!;
     const next = this.#next[item]!;
     const previous = this.#previous[item]!;
-    for (const walk of this.#walks) if (walk.item === item) walk.item = next;
+    if (this.#walks.size > 0) for (const walk of this.#walks) if (walk.item === item) walk.item = next;
     const approved = this.#approved.get(slot);
     if (approved?.from === item) approved.from = next;
     if (previous === none) this.#first[slot] = next;

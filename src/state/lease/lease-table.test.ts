@@ -271,7 +271,7 @@ test("visits a lease's keys in order and in slices, without allocating a copy of
   const table = new LeaseTable(new MemoryBackend(), 2, 1);
   table.grant(1, 0, 60);
   const names = Array.from({ length: 9000 }, (_, i) => `key${(i * 7919) % 9000}`);
-  names.splice(4000, 0, "ke", "ke\0", "ke\xff", "key1".padEnd(2000, "5"));
+  names.splice(4000, 0, "ke\0", "ke", "ke\xff", "key155556", "key1".padEnd(2000, "5"));
   for (const name of names) table.keyPut(Buffer.from(name, "latin1"), 0, name.length, 1, 0);
   const visited: string[] = [];
   const buffers = new Set<Uint8Array>();

@@ -40,6 +40,8 @@ export class KeyTree {
   /** The path taken by the last `descend`: the inner nodes from the root down, and the child slot chosen in each. */
   readonly #pathNodes = new Uint32Array(heightMax);
   readonly #pathSlots = new Uint8Array(heightMax);
+  /** The leaf at the end of that path, or 0 if the tree has changed since. */
+  lastLeaf = 0;
 
   constructor(arena: KeyArena, records: GenerationTable) {
     this.nodes = new KeyNodes(arena, records);
@@ -57,12 +59,16 @@ export class KeyTree {
       this.#pathSlots[depth] = slot;
       node = this.nodes.value(node, slot);
     }
-    return node;
+    return (this.lastLeaf = node);
   }
 
-  /** Returns the key's record, or 0 if it is absent. */
+  /**
+   * Returns the key's record, or 0 if it is absent, and has the effect of `descend`. It tries the last leaf first, because
+   * a transaction looks up the same key several times, and a delete visits keys in order.
+   */
   find(bytes: Uint8Array, start: number, end: number): number {
-    return this.nodes.find(this.descend(bytes, start, end), bytes, start, end);
+    const nearby = this.lastLeaf === 0 ? 0 : this.nodes.find(this.lastLeaf, bytes, start, end);
+    return nearby !== 0 ? nearby : this.nodes.find(this.descend(bytes, start, end), bytes, start, end);
   }
 
   /**
@@ -127,7 +133,7 @@ export class KeyTree {
 
   /** Inserts the record of a new key. `leaf` must be the result of the last `descend`, for that key. */
   insert(leaf: number, record: number): void {
-    this.moves++;
+    this.#invalidatePositions();
     this.size++;
     if (!this.#records.isClosed(record)) this.addLive(leaf, 1, this.#records.liveBytes(record));
     const ref = this.#records.keyRef(record);
@@ -155,7 +161,7 @@ export class KeyTree {
     const start = (ref & arenaUnitMask) << 2;
     const end = start + this.#records.keyLength(records[0]!);
     const last = this.descend(this.#arena.chunks[ref >>> arenaChunkShift]!, start, end);
-    this.moves++;
+    this.#invalidatePositions();
     this.size += records.length;
     if (this.nodes.count(last) === 0) return this.nodes.fill(last, records);
     const leaf = this.nodes.create(leafKind);
@@ -171,17 +177,22 @@ export class KeyTree {
    * The records and their key bytes must still be valid, and the caller releases them afterwards.
    */
   removeMarked(leaf: number, dead: Uint8Array): void {
-    this.moves++;
     const ref = this.nodes.keyRef(leaf, 0, leafKind);
     const chunk = this.#arena.chunks[ref >>> arenaChunkShift]!;
     const start = (ref & arenaUnitMask) << 2;
     this.descend(chunk, start, start + this.nodes.keyLength(leaf, 0, leafKind));
+    this.#invalidatePositions();
     for (let slot = this.nodes.count(leaf) - 1; slot >= 0; slot--) {
       if (dead[slot] === 0) continue;
       this.nodes.remove(leaf, leafKind, slot);
       this.size--;
     }
     this.#rebalance(leaf, this.#height - 1, leafKind);
+  }
+
+  #invalidatePositions(): void {
+    this.moves++;
+    this.lastLeaf = 0;
   }
 
   /** Inserts the new leaf `right` into the parent after `leaf`, with a separator between them. */

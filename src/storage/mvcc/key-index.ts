@@ -118,8 +118,8 @@ export class KeyIndex {
 
   /** Adds a tombstone. Returns false, and changes nothing, if the key does not exist. */
   tombstone(bytes: Uint8Array, start: number, end: number, main: number, sub: number): boolean {
-    const leaf = this.tree.descend(bytes, start, end);
-    return this.#addTombstone(leaf, this.tree.nodes.find(leaf, bytes, start, end), main, sub);
+    const record = this.tree.find(bytes, start, end);
+    return this.#addTombstone(this.tree.lastLeaf, record, main, sub);
   }
 
   /**
@@ -146,8 +146,8 @@ export class KeyIndex {
     valueBytes = 0,
   ): void {
     if (main <= 0) fail("put at revision 0", { main, sub });
-    const leaf = this.tree.descend(bytes, start, end);
-    const record = this.tree.nodes.find(leaf, bytes, start, end);
+    const record = this.tree.find(bytes, start, end);
+    const leaf = this.tree.lastLeaf;
     this.replacedBytes = -1;
     if (record === 0) {
       this.#create(leaf, bytes, start, end, main, sub, createMain, version, valueBytes);
@@ -165,8 +165,8 @@ export class KeyIndex {
 
   /** Adds a tombstone record from the `key` bucket. As in etcd, it is ignored if the key is already deleted. */
   restoreTombstone(bytes: Uint8Array, start: number, end: number, main: number, sub: number): void {
-    const leaf = this.tree.descend(bytes, start, end);
-    const record = this.tree.nodes.find(leaf, bytes, start, end);
+    const record = this.tree.find(bytes, start, end);
+    const leaf = this.tree.lastLeaf;
     if (record === 0) this.#create(leaf, bytes, start, end, main, sub, 0, 1, -1);
     else this.#addTombstone(leaf, record, main, sub);
   }
