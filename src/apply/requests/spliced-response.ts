@@ -1,6 +1,6 @@
 /**
- * Assembles a large TxnResponse without ever copying all of it at once. Each range in it is preceded by its length, so
- * nothing can be sent before the range has been read.
+ * Assembles a large TxnResponse or DeleteRangeResponse without ever copying all of it at once. Each range in it is
+ * preceded by its length or its number of keys, so nothing can be sent before the range has been read.
  *
  * The response is written into a reply batch as usual, but with gaps. The bytes of a gap are kept in separate chunks,
  * and may be added later. The lengths of the fields around it are computed last.
@@ -12,7 +12,8 @@ import { PartCode, ReplyKind, type ReplyBatchWriter } from "../../platform/nativ
 import { sizeVarint, writeVarint } from "../../proto/index.js";
 import { closeDelimited } from "./response.js";
 
-const succeededTag = 0x10;
+/** The tag of `TxnResponse.succeeded` and of `DeleteRangeResponse.deleted`. */
+const outcomeTag = 0x10;
 const responsesTag = 0x1a;
 const keysTag = 0x20;
 const noBytes = new Uint8Array(0);
@@ -63,9 +64,18 @@ export class SplicedResponse {
 
   /** Appends a copy of `bytes[start, end)` to the gap. */
   fill(gap: Gap, bytes: Uint8Array, start: number, end: number): void {
-    if (start < end) gap.chunks.push(copyOf(bytes, start, end));
-    gap.bytes += end - start;
-    this.gapBytes += end - start;
+    if (start < end) this.#append(gap, copyOf(bytes, start, end));
+  }
+
+  /** Takes over `chunks` as a gap at offset `at`, which must be the current end of the response. */
+  insert(at: number, chunks: readonly Uint8Array[]): void {
+    for (const chunk of chunks) this.#append(this.gapAt(at), chunk);
+  }
+
+  #append(gap: Gap, chunk: Uint8Array): void {
+    gap.chunks.push(chunk);
+    gap.bytes += chunk.length;
+    this.gapBytes += chunk.length;
   }
 
   /** Like `closeDelimited`, but a field that contains a gap is not moved. */
@@ -131,10 +141,13 @@ export class SplicedResponse {
     return pieces;
   }
 
-  /** Writes the header, `succeeded`, an empty response for each operation, and the number of keys. */
+  /** Writes the header, the outcome, an empty response for each operation, and the number of keys. */
   #writeSummary(writer: ReplyBatchWriter, callId: number): void {
-    const headerEnd = 2 + this.#outline[1]!;
-    const head = this.#outline.subarray(0, headerEnd + (this.#outline[headerEnd] === succeededTag ? 2 : 0));
+    const outline = this.#outline;
+    const headerEnd = 2 + outline[1]!;
+    const hasOutcome = outline[headerEnd] === outcomeTag;
+    const outcomeBytes = hasOutcome ? 2 + outline.subarray(headerEnd + 1).findIndex((byte) => byte < 0x80) : 0;
+    const head = outline.subarray(0, headerEnd + outcomeBytes);
     let at = writer.begin(callId, ReplyKind.Part, head.length + 2 * this.operations + 1 + sizeVarint(this.keys));
     const { bytes } = writer;
     bytes.set(head, at);

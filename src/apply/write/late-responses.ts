@@ -1,5 +1,5 @@
 /**
- * Completes the responses of long write transactions after their entries have been applied. Later entries, and the
+ * Completes the responses of long deletes and transactions after their entries have been applied. Later entries, and the
  * linearizable reads behind them, therefore do not wait while a transaction's ranges are read and sent.
  *
  * Invariant: the revisions that these ranges read are not compacted, and no snapshot is installed while `hasWork` is

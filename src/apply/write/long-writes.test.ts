@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   decodeDeleteRangeResponse,
+  decodeRangeResponse,
   decodeTxnResponse,
   encodeInternalRaftRequest,
   type CompareInit,
@@ -228,3 +229,40 @@ test("neither a short range nor a compaction of older revisions waits for a long
     );
   }
 });
+
+const deleteRange = { ...allK, prevKv: true };
+const largeValue = Buffer.alloc(10_000, "v");
+
+async function harnessWithLargeValues(options: HarnessOptions = {}): Promise<Harness> {
+  const harness = await Harness.open(options);
+  for (let i = 100; i < 400; i++) harness.applyAsFollower({ put: { key: Buffer.from(`k${i}`), value: largeValue } });
+  return harness;
+}
+
+for (const [name, request, decode] of [
+  ["a delete", { deleteRange }, decodeDeleteRangeResponse],
+  [
+    "a delete in a transaction",
+    { txn: { success: [deleteOp(deleteRange), deleteOp(deleteRange), rangeOp()] } },
+    (bytes: Uint8Array) => decodeTxnResponse(bytes).responses[0]!.response!.value as DeleteRangeResponse,
+  ],
+] as const) {
+  test(`many previous values of ${name} are read in slices, and sent in parts`, async () => {
+    const harness = await harnessWithLargeValues();
+    const { kvs } = decodeRangeResponse(harness.range(allK).message);
+    harness.sentBatchBytesMax = 0;
+    const { deleted, prevKvs } = decode(harness.request(request).message);
+    assert.deepEqual([deleted, prevKvs], [300, kvs]);
+    assert.ok(harness.turns > 10, `${harness.turns} turns`);
+    assert.ok(harness.sentBatchBytesMax < 300_000, `${harness.sentBatchBytesMax} bytes`);
+  });
+
+  test(`the previous values of ${name} are dropped if they are too large, or the client cancels`, async () => {
+    const limited = await harnessWithLargeValues({ responseBytesMax: 2_000_000 });
+    assert.equal(limited.request(request).code, 8);
+    const canceled = await harnessWithLargeValues();
+    canceled.betweenSlices = () => canceled.applier.cancel(canceled.turns === 8 ? 9 : 8);
+    assert.deepEqual(canceled.applyEntries([encodeInternalRaftRequest({ ...request, header: { ID: 77n } })], [9]), []);
+    for (const harness of [limited, canceled]) assert.deepEqual(decode(harness.request(request).message).prevKvs, []);
+  });
+}

@@ -9,10 +9,11 @@ import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { KvWriter, type KvWriterOptions } from "./kv-writer.js";
-import type { LateResponses, LateResponsesOptions } from "./late-responses.js";
+import type { LateRange, LateResponses, LateResponsesOptions } from "./late-responses.js";
 import { RangeDeleter } from "./range-deleter.js";
 import { headerBytesMax, type HeaderWriter, noCall, noResponse } from "../requests/response.js";
 import { Slice } from "../requests/slice.js";
+import { SplicedResponse } from "../requests/spliced-response.js";
 import { TxnWriter } from "./txn-writer.js";
 import { DeleteRangeFields } from "../../proto/index.js";
 import { rejectTooLarge, responseBytesMax } from "../requests/errors.js";
@@ -87,8 +88,8 @@ export class LongWrites {
       this.#counts.ranges++;
       this.#counts.txns++;
     }
-    const at = this.#beginReply();
-    this.#deleter.start(this.#delete, at, at + this.#responseBytesMax, this.#writeHeader);
+    this.#at = this.#beginReply();
+    this.#deleter.start(this.#delete, this.#at, this.#at + this.#responseBytesMax, this.#writeHeader);
   }
 
   /**
@@ -107,12 +108,7 @@ export class LongWrites {
   step(limits: SliceLimits): boolean {
     const slice = this.#slice;
     slice.reset(limits);
-    if (this.#phase === Phase.Delete) {
-      if (!this.#deleter.step(slice)) return false;
-      this.#store.end();
-      this.#end(this.#deleter.overflowed, this.#deleter.at);
-      return true;
-    }
+    if (this.#phase === Phase.Delete) return this.#deleter.step(slice) && this.#endDelete();
     if (this.#phase === Phase.TxnPath) {
       if (!this.#txn.stepPath(slice)) return false;
       this.#rejection = this.#txn.check();
@@ -170,10 +166,25 @@ export class LongWrites {
     else this.#txn.beginExecute(this.#at + this.#headerSpace, this.#at + this.#responseBytesMax);
   }
 
+  /** Returns false if the response must wait for room in `LateResponses`. */
+  #endDelete(): boolean {
+    const { at, chunkBytes, overflowed } = this.#deleter;
+    const isLate = chunkBytes > 0 && !overflowed && !this.#isCanceled;
+    if (isLate && !this.#late.hasRoomFor(chunkBytes)) return false;
+    this.#store.end();
+    const chunks = this.#deleter.takeChunks();
+    if (isLate) {
+      const response = new SplicedResponse();
+      response.insert(at, chunks);
+      this.#respondLate(response, this.#at, at, []);
+    } else this.#end(overflowed, at);
+    return true;
+  }
+
   #endTxn(): void {
     const revision = this.#store.end();
     if (this.#opCount - this.#opsBefore > 1) this.#counts.txns++;
-    if (this.#txn.response.hasGaps) return this.#respondLate(revision);
+    if (this.#txn.response.hasGaps) return this.#endTxnWithGaps(revision);
     let responseEnd = this.#txn.at;
     if (responseEnd !== noResponse) {
       const { bytes } = this.#reply;
@@ -187,13 +198,17 @@ export class LongWrites {
     this.#end(this.#txn.overflowed, responseEnd);
   }
 
-  #respondLate(revision: number): void {
+  #endTxnWithGaps(revision: number): void {
     const { response, lateRanges, at } = this.#txn;
     const start = this.#at + this.#headerSpace - this.#header.size(revision);
     this.#header.write(revision, this.#reply.bytes, start);
-    response.detach(this.#reply, start, at);
+    this.#respondLate(response, start, at, lateRanges.splice(0));
+  }
+
+  #respondLate(response: SplicedResponse, start: number, end: number, ranges: LateRange[]): void {
+    response.detach(this.#reply, start, end);
     this.#reply.clear();
-    this.#late.add(this.#callId, response, lateRanges.splice(0));
+    this.#late.add(this.#callId, response, ranges);
     this.#phase = Phase.None;
   }
 

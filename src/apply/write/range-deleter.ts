@@ -3,8 +3,9 @@
  * the store may be read at its current revision, which does not advance until the transaction ends. It must not be
  * written.
  *
- * Call `start`, then `step` until it returns true. The response then ends at `at`.
+ * Call `start`, then `step` until it returns true. The response then ends at `at`, and continues with `takeChunks`.
  */
+import { copyOf } from "../../platform/base/index.js";
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { type DeleteRangeFields, writeVarint } from "../../proto/index.js";
 import type { MvccStore, RangeQuery, RangeScan, RangeSink, SliceLimits } from "../../storage/mvcc/index.js";
@@ -17,6 +18,8 @@ const deletedTag = 0x10;
  * pairs but are known only when the deletion is complete.
  */
 const gapBytes = 64;
+/** Size at which the previous key-value pairs leave the reply batch, so that no time slice has to copy all of them. */
+const chunkBytesMin = 1 << 20;
 
 /**
  * Minimum number of keys counted as visited for one `deleteNext` call, which may skip keys that are already deleted
@@ -54,6 +57,8 @@ export class RangeDeleter implements RangeSink {
   #deleted = 0;
   #overflowed = false;
   #worked = 0;
+  readonly #chunks: Uint8Array[] = [];
+  #chunkBytes = 0;
 
   constructor(store: MvccStore, writer: ReplyBatchWriter) {
     this.#store = store;
@@ -68,6 +73,17 @@ export class RangeDeleter implements RangeSink {
   /** Whether the response would have exceeded the maximum size. */
   get overflowed(): boolean {
     return this.#overflowed;
+  }
+
+  /** Size of the previous key-value pairs that are not in the reply batch. */
+  get chunkBytes(): number {
+    return this.#chunkBytes;
+  }
+
+  /** Removes and returns those pairs. Must be called after each deletion that has any. */
+  takeChunks(): Uint8Array[] {
+    this.#chunkBytes = 0;
+    return this.#chunks.splice(0);
   }
 
   get deleted(): number {
@@ -108,10 +124,12 @@ export class RangeDeleter implements RangeSink {
    * written.
    */
   step(limits: SliceLimits): boolean {
+    if (this.#phase === Phase.Done) return true;
     this.#worked = 1;
     if (this.#phase === Phase.Previous) {
       const isRead = this.#scan.next(this, limits);
       this.#worked += this.#scan.visited;
+      this.#moveToChunk();
       // Once the response is too large to send, there is no need to read the remaining previous values.
       if (!isRead && !this.#overflowed) return false;
       this.#beginDelete();
@@ -129,9 +147,17 @@ export class RangeDeleter implements RangeSink {
 
   /** Appends a record that is about to be deleted to the response's previous key-value pairs. */
   record(bytes: Uint8Array, start: number, end: number): void {
-    this.#overflowed ||= this.#at + 11 + end - start > this.#endMax;
+    this.#overflowed ||= this.#at + this.#chunkBytes + 11 + end - start > this.#endMax;
     if (this.#overflowed) return;
     this.#at = writeDelimited(this.#writer, this.#at, previousTag, bytes, start, end);
+  }
+
+  #moveToChunk(): void {
+    const start = this.#responseStart + gapBytes;
+    if (this.#at === start || this.#chunkBytes + this.#at - start < chunkBytesMin) return;
+    this.#chunks.push(copyOf(this.#writer.bytes, start, this.#at));
+    this.#chunkBytes += this.#at - start;
+    this.#at = start;
   }
 
   #beginDelete(): void {

@@ -150,7 +150,7 @@ export class TxnWriter {
 
   /** The offset at which the response would end if it had no gaps. */
   get #size(): number {
-    return this.#at + this.response.gapBytes;
+    return this.#at + this.response.gapBytes + this.#deleter.chunkBytes;
   }
 
   /** Stops building the response. Read-only ops are skipped from here on. Must be called after each transaction. */
@@ -354,6 +354,8 @@ export class TxnWriter {
     if (this.#at !== noResponse && this.#deleter.overflowed) this.#overflow();
     if (this.#at !== noResponse) this.#at = this.#deleter.at;
     if (!isDone) return;
+    const chunks = this.#deleter.takeChunks();
+    if (this.#at !== noResponse) this.response.insert(this.#at, chunks);
     this.response.keys += this.#deleter.deleted;
     this.#closeOp();
   }
