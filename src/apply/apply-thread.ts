@@ -99,7 +99,7 @@ interface ApplyDependencies {
 export interface ApplyLimits {
   readonly applier?: Pick<ApplierOptions, "earlyReplyBytes" | "writeSlice">;
   readonly calls?: Pick<CallsOptions, "readSlice" | "watchRequestsMax">;
-  readonly watches?: Pick<WatchesOptions, "removalsMax">;
+  readonly watches?: Pick<WatchesOptions, "removalsMax" | "burstBytesMax">;
   readonly checkpoints?: CheckpointLimits;
 }
 

@@ -45,7 +45,7 @@ function withSmallApplyLimits(scenario: Scenario): Scenario {
   };
   return {
     ...scenario,
-    applyLimits: { applier, calls, ...(slices.oneIn(2) && { watches: { removalsMax: 1 } }) },
+    applyLimits: { applier, calls, ...(slices.oneIn(2) && { watches: { removalsMax: 1, burstBytesMax: 0 } }) },
     ...(random.oneIn(4) && { mailboxBytes: random.pick([256, 1024]) }),
     ...(random.oneIn(6) && { unflushedEntriesMax: random.pick([3, 10]) }),
   };

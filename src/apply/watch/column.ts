@@ -38,7 +38,7 @@ export class Column {
   /** Empties the list, keeping the first chunk's memory. */
   clear(): void {
     this.#length = 0;
-    this.#chunks.length = Math.min(this.#chunks.length, 1);
+    if (this.#chunks.length > 1) this.#chunks.length = 1;
   }
 
   /** Grows the first chunk, which has not reached its full length yet. */

@@ -114,7 +114,7 @@ export class EventBatch {
   clear(blocksKept = usualBlocksKept): void {
     this.#eventsCleared += this.#starts.length;
     this.#length = this.#filled = this.#blockAt = 0;
-    this.#blocks.length = Math.min(this.#blocks.length, blocksKept);
+    if (this.#blocks.length > blocksKept) this.#blocks.length = blocksKept;
     if (this.#blocks.some((block) => block.length > blockBytes))
       this.#blocks.splice(0, blocksKept, newBlock(blockBytesMin));
     this.#block = this.#blocks[0]!;

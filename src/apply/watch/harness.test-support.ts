@@ -64,6 +64,8 @@ interface WatchHarnessOptions {
   readonly fragmentBytesMax?: number;
   readonly progressIntervalMs?: number;
   readonly longLimits?: LongLimits;
+  /** By default, streams are limited as if other clients had used up the memory for bursts. */
+  readonly allowsBursts?: boolean;
   readonly majorPageFaults?: () => number;
   /** A backend that an earlier harness has written to. Defaults to an empty in-memory backend. */
   readonly backend?: Backend;
@@ -114,6 +116,7 @@ export class WatchHarness {
       progressIntervalMs: options.progressIntervalMs ?? 600_000,
       after: (ms, run) => void this.timers.push({ at: this.now + ms, run }),
       longLimits: options.longLimits,
+      burstBytesMax: options.allowsBursts === true ? undefined : 0,
       majorPageFaults: options.majorPageFaults,
     });
     this.watches.raftTerm = 5;

@@ -36,3 +36,38 @@ test("watchers with the same first event and as many events do not share differe
     ["b@2,a@2,b@3,a@3", "b@2,c@2,b@3,c@3"],
   );
 });
+
+/** Puts values of 10 kB in one turn, while clients watch them without reading. */
+async function burst({ streams, puts }: { streams: number; puts: number }): Promise<WatchHarness> {
+  const harness = await WatchHarness.open({ allowsBursts: true });
+  for (let callId = 1; callId <= streams; callId++) {
+    harness.open(callId).slow = true;
+    harness.create(callId, { key: "a" });
+  }
+  for (let i = 0; i < puts; i++) harness.put("a", "v".repeat(10_000));
+  harness.settle();
+  return harness;
+}
+
+test("a burst of events is encoded once, although no client has had time to read", async () => {
+  const { clients, batchBytes } = await burst({ streams: 3, puts: 200 });
+  for (const { responses } of clients.values()) assert.equal(eventsOf(responses).length, 200);
+  assert.ok(batchBytes < 2_100_000, `${batchBytes} bytes`);
+});
+
+test("bursts are limited to 4 MiB for a stream, and to 16 MiB for all", async () => {
+  const unreadMiB = async (streams: number): Promise<number> => {
+    const { clients } = await burst({ streams, puts: 600 });
+    return [...clients.values()].reduce((sum, { unreadBytes }) => sum + unreadBytes, 0) >> 20;
+  };
+  assert.deepEqual([await unreadMiB(1), await unreadMiB(10)], [4, 16]);
+});
+
+test("a burst ends after 128 unread responses", async () => {
+  const harness = await burst({ streams: 1, puts: 0 });
+  while (harness.watches.slowWatchers === 0) {
+    harness.put("a", "v".repeat(2000));
+    harness.turn();
+  }
+  assert.equal(harness.clients.get(1)!.responses.length, 128);
+});

@@ -5,7 +5,7 @@
  * Flow control: once a stream has been sent `#writableThreshold` bytes, it requests a Writable record from the edge.
  * Until that arrives, the stream is sent at most `streamBytesMax`, or less if all such streams together have
  * `totalBytesMax` unread. A stalled client therefore costs that many bytes plus one response, and does not delay other
- * clients.
+ * clients. While all streams together have little unread, a stream may be sent a burst of up to `burstBytesMax`.
  */
 import { bufferBytes } from "../../platform/base/index.js";
 import { gatewayCallBit, ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
@@ -26,6 +26,15 @@ const writableThresholdMin = 4 << 10;
 const untrackedBytesMax = bufferBytes("untrackedWatchResponses");
 const streamBytesMax = 128 << 10;
 const totalBytesMax = bufferBytes("watchResponses");
+/**
+ * One turn can produce more than `streamBytesMax` before even the fastest client can read any of it. Blocking that client
+ * would make its watchers read and encode each event again, separately from those of other streams.
+ */
+const usualBurstBytesMax = totalBytesMax / 32;
+/** etcd buffers this many responses for a stream before its watchers count as slow. */
+const burstResponsesMax = 128;
+/** Total of unread bytes at which bursts are no longer allowed. */
+const burstsBytesMax = totalBytesMax / 8;
 /** Maximum size of a response's fields, excluding its header, cancel reason and events. */
 const fieldsBytesMax = 11 + 2 + 2 + 11 + 2;
 /** Maximum size of a response before its events. */
@@ -37,6 +46,13 @@ const canceledTag = 0x20;
 const compactRevisionTag = 0x28;
 const cancelReasonTag = 0x32;
 const fragmentTag = 0x38;
+
+export interface ResponseLimits {
+  /** --max-request-bytes plus gRPC's overhead. */
+  readonly fragmentBytesMax: number;
+  /** Overrides the size of a burst. */
+  readonly burstBytesMax?: number | undefined;
+}
 
 /** A response without events. */
 interface ControlResponse {
@@ -66,6 +82,7 @@ export class WatchResponses {
   readonly #shared = [new SharedEvents(), new SharedEvents()] as const;
   /** A response of this size or more is split for watchers that accept fragments. */
   readonly fragmentBytesMax: number;
+  readonly #burstBytesMax: number;
   /** Offset in the reply batch of the events that `#write` wrote last. */
   #eventsStart = 0;
   #writableThreshold = writableThresholdMax;
@@ -78,7 +95,13 @@ export class WatchResponses {
   eventsSent = 0;
   responsesSent = 0;
 
-  constructor(watchers: WatcherTable, writer: ReplyBatchWriter, header: HeaderWriter, fragmentBytesMax: number) {
+  constructor(
+    watchers: WatcherTable,
+    writer: ReplyBatchWriter,
+    header: HeaderWriter,
+    { fragmentBytesMax, burstBytesMax = usualBurstBytesMax }: ResponseLimits,
+  ) {
+    this.#burstBytesMax = burstBytesMax;
     this.#watchers = watchers;
     this.#writer = writer;
     this.#header = header;
@@ -112,7 +135,9 @@ export class WatchResponses {
   /** Returns true if events may be sent to the stream now. Otherwise the stream is said to be blocked. */
   maySend(stream: WatchStream): boolean {
     if (stream.isClosed) return false;
-    return !stream.writableRequested || (stream.unreadBytes < streamBytesMax && !this.isFull);
+    if (!stream.writableRequested || (stream.unreadBytes < streamBytesMax && !this.isFull)) return true;
+    const isBurst = stream.unreadBytes < this.#burstBytesMax && stream.unreadResponses < burstResponsesMax;
+    return isBurst && this.#unreadBytes < burstsBytesMax;
   }
 
   /** Resets the stream's unread bytes. Called when its send buffer has nearly drained, or it has closed. */

@@ -1,6 +1,6 @@
 /** One Watch call: its watchers by ID, and its flow control state. */
 import { type BucketLinks, Buckets } from "./buckets.js";
-import { emptyList, none, watchIdOf, type WatchId, type Watcher } from "./watcher.js";
+import { emptyList, none, type WatchId, type Watcher } from "./watcher.js";
 
 /** The part of `WatcherTable` that finds a watcher by its ID. */
 interface WatchIdIndex {
@@ -20,7 +20,7 @@ export class WatchStream {
   readonly held = emptyList();
   /** True once the call has ended. Its watchers remain for some turns, but nothing is sent to them. */
   isClosed = false;
-  #nextId = 0n;
+  #nextId = 0;
   /**
    * True while the stream waits for a Writable record, by which the network front end reports that the stream's send
    * buffer has nearly drained.
@@ -56,8 +56,8 @@ export class WatchStream {
   }
 
   /** Returns the next unused automatic ID. */
-  allocateId(): bigint {
-    while (this.find(watchIdOf(this.#nextId)) !== none) this.#nextId++;
+  allocateId(): number {
+    while (this.find(this.#nextId) !== none) this.#nextId++;
     return this.#nextId++;
   }
 }

@@ -30,7 +30,7 @@ import { attachWatchMetrics, SendTimes } from "./metrics.js";
 import { BatchPool } from "./batch-pool.js";
 import { SyncedWatchers } from "./synced-watchers.js";
 import { WatchProgress } from "./watch-progress.js";
-import { WatchResponses } from "./watch-responses.js";
+import { WatchResponses, type ResponseLimits } from "./watch-responses.js";
 import { WatchStream } from "./watch-stream.js";
 import { WatcherState, WatcherTable } from "./watcher-table.js";
 import { none, watchIdOf, type Watcher } from "./watcher.js";
@@ -57,7 +57,7 @@ const flushBytes = 960 << 10;
 /** Maximum number of watchers of closed streams that a turn removes, which takes under a millisecond. */
 const turnRemovalsMax = 1024;
 
-export interface WatchesOptions extends Pick<PrefetcherOptions, "majorPageFaults"> {
+export interface WatchesOptions extends ResponseLimits, Pick<PrefetcherOptions, "majorPageFaults"> {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly authorizer: Authorizer;
@@ -70,8 +70,6 @@ export interface WatchesOptions extends Pick<PrefetcherOptions, "majorPageFaults
   readonly prng: Prng;
   readonly registry: Registry;
   readonly counts: PreviousReads;
-  /** --max-request-bytes plus gRPC's overhead. */
-  readonly fragmentBytesMax: number;
   readonly progressIntervalMs: number;
   readonly after: (ms: number, run: () => void) => void;
   /**
@@ -104,7 +102,7 @@ export class Watches {
     this.#options = options;
     const watchers = (this.#watchers = new WatcherTable(prng.uint32()));
     const indices = (this.#indices = new RangeIndices(watchers, prng));
-    const responses = new WatchResponses(watchers, this.#writer, options.header, options.fragmentBytesMax);
+    const responses = new WatchResponses(watchers, this.#writer, options.header, options);
     this.#responses = responses;
     const times = (this.#times = new SendTimes(options.registry, options.clock, responses));
     const limits = options.longLimits ?? defaultLongLimits;
@@ -318,10 +316,11 @@ export class Watches {
     }
     const { startRevision, filters, prevKv, fragment, progressNotify } = request;
     const isPast = startRevision > 0 && startRevision <= revision;
-    const id = watchIdOf(request.watchId === 0n ? stream.allocateId() : request.watchId);
+    const id = request.watchId === 0n ? stream.allocateId() : watchIdOf(request.watchId);
     const watcher = this.#watchers.add(stream, {
       id,
-      ...range,
+      start: range.start,
+      end: range.end,
       minRevision: isPast ? startRevision : Math.max(revision + 1, startRevision),
       startsInFuture: startRevision > revision,
       noPut: filters.includes(0),
