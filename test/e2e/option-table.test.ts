@@ -180,7 +180,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "discovery-srv": ["discovers members by DNS", "test/e2e/srv-cluster.ts", "--discovery-srv"],
   "discovery-srv-name": [
     "adds this suffix to the SRV name",
-    "src/server/bootstrap/srv.test.ts",
+    "src/server/bootstrap/srv.table.txt",
     "--discovery-srv-name",
   ],
   "strict-reconfig-check": ["rejects membership changes that endanger the quorum", core, "--strict-reconfig-check"],
