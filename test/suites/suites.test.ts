@@ -173,13 +173,14 @@ describe("the tiers", () => {
 
   test("CI runs the second tier after a failure of the first, and adds up their counts", () => {
     const npm = join(directory, "npm");
-    const basic = "echo '3 passed, 1 failed, 0 skipped'; exit 1";
+    const basic = "echo '✖ wrong sum'; echo '3 passed, 1 failed, 0 skipped'; exit 1";
     writeFileSync(npm, `#!/bin/sh\nif [ "$1" = test ]; then ${basic}; fi\necho '4 passed, 0 failed, 2 skipped'\n`, {
       mode: 0o755,
     });
     const env = { PATH: `${directory}:${process.env["PATH"]}` };
     const { status, stdout } = spawnSync(join(packageRoot(), ".ci", "run"), { env, encoding: "utf8" });
     assert.deepEqual([status, stdout.trimEnd().split("\n").at(-1)], [1, "7 passed, 1 failed, 2 skipped"]);
+    assert.match(stdout, /^4 passed.*\n✖ wrong sum$/m, "the failure is repeated at the end");
   });
 });
 
