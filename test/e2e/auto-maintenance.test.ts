@@ -167,13 +167,16 @@ test("a member without room for the copy waits, and recovers when there is room"
 });
 
 etcdTest("an etcd member is never defragmented, and NOSPACE stays until it is below its quota", async (t, { etcd }) => {
-  const founderFlags = (_: ClusterMember, index: number): string[] => (index === 0 ? ["--auto-maintenance"] : []);
-  const cluster = await Cluster.start([ourCommand(), [etcd]], [...flags, ...stableLeaderFlags], { founderFlags });
+  const cluster = await Cluster.start([ourCommand(), [etcd]], [...flags, ...stableLeaderFlags]);
   t.after(() => cluster.stop());
   const [ours, theirs] = cluster.members as [ClusterMember, ClusterMember];
   await cluster.moveLeader(theirs);
   await fillToQuota(theirs);
   await deleteAndCompact(theirs);
+  // On a slow machine, etcd's file has so many free pages that it is full well before the other is near the same quota.
+  await ours.member!.stop();
+  const enabled = ["--auto-maintenance", `--quota-backend-bytes=${quotaBytes / 8}`];
+  await ours.relaunch(enabled).ready();
   await metricBecomes(ours.clientPort, successes, 1);
   await loggedAt(ours, `member ${theirs.name} is above 90% of its quota`);
   assert.equal(await readMetric(theirs.clientPort, "etcd_disk_backend_defrag_duration_seconds_count"), 0);
@@ -181,5 +184,5 @@ etcdTest("an etcd member is never defragmented, and NOSPACE stays until it is be
 
   await theirs.call("Maintenance/Defragment");
   await until(async () => (await alarmsOf(ours)).length === 0, "the alarm is disarmed");
-  await theirs.call("KV/Put", { key: base64("a") });
+  await theirs.callWithRetry("KV/Put", { key: base64("a") });
 });

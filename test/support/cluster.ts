@@ -43,7 +43,7 @@ export class ClusterMember {
   readonly #listenUrl: string;
   readonly #flags: readonly string[];
   /** The arguments with which the last process was launched. */
-  #launched: Parameters<ClusterMember["launch"]> | null = null;
+  #launched: [command: Command, initialCluster: string, state: "new" | "existing"] | null = null;
   member: Member | null = null;
   /** The disk that holds the member's data, if it has a dedicated one. */
   disk: SmallDisk | null = null;
@@ -85,8 +85,8 @@ export class ClusterMember {
   }
 
   /** Starts a new process like the previous one, which must have exited. */
-  relaunch(): Member {
-    return this.launch(...this.#launched!);
+  relaunch(flags: readonly string[] = []): Member {
+    return this.launch(...this.#launched!, flags);
   }
 
   call(path: string, request: JsonObject = {}): Promise<JsonObject> {
