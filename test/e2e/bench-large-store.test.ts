@@ -48,7 +48,8 @@ test("measures latency by phase on both servers, and reuses a store for a restar
     assert.ok(readings["watch events without a previous value"]! < readings["watch events"]!);
     updates += readings["all with defragmentation: updates"]!;
   }
-  assert.equal(readFileSync(slowFile, "utf8").match(/"latencyMs"/g)?.length, updates);
+  assert.equal(readFileSync(slowFile, "utf8").match(/"phase"/g)?.length, updates);
+  assert.match(readFileSync(slowFile, "utf8"), /"control":"(sleep|sync)"/);
   assert.match(stdout, /^\| p99 with 0.03 GB, 1 member, relative to etcd \| [\d.]+ × \|/m);
 
   const restart = await bench(...store, "--only=restart", "--systems=ours");

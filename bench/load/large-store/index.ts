@@ -6,6 +6,7 @@ import { describeMachine, machineText } from "../machine.js";
 import { formatNumber, markdown } from "../report.js";
 import { findImplementations } from "../system-under-test.js";
 import type { Readings } from "./analysis.js";
+import { startControl } from "./control.js";
 import { Generator } from "./generator.js";
 import { readOptions, usage, type Options, type PartName } from "./options.js";
 import { contentText, Store, type Content, type System } from "./store.js";
@@ -147,6 +148,8 @@ export async function benchLargeStore(args: readonly string[]): Promise<boolean>
   mkdirSync(dir, { recursive: true });
   const machine = describeMachine(dir);
   const bench = new LargeStoreBench(options, generator, dir);
+  const { slowFile, slowMs } = options;
+  const control = slowFile === undefined ? null : startControl({ path: join(dir, "control"), slowFile, slowMs });
   try {
     for (const { content, parts } of plan(options)) {
       const variants = systems.filter(({ name }) => name === "ours" && content.values === "pods").map(compressed);
@@ -154,6 +157,7 @@ export async function benchLargeStore(args: readonly string[]): Promise<boolean>
     }
     if (options.parts.includes("file-size")) for (const system of systems) await bench.measureFileSizes(system);
   } finally {
+    await control?.terminate();
     if (options.storesDir === undefined) rmSync(dir, { recursive: true, force: true });
     console.log(["", machineText(machine), ...tablesOf(bench.results).map(markdown), ""].join("\n\n"));
     console.log(jsonOf({ machine, options, results: bench.results }));

@@ -30,7 +30,8 @@ export const usage = `npm run bench -- --large-store [options]
   --limit-systems A,B  servers that run the part memory-limit (default ours,baseline)
   --stores PATH        keep the filled stores in this directory, and reuse those that it has
   --folder PATH        without --stores, the parent of the stores (default: the temporary directory)
-  --slow-file PATH     append the times of the phases and of slow updates to this file, as JSON lines
+  --slow-file PATH     append the times of the phases and of slow updates to this file, as JSON lines,
+                       and the stalls of a control thread that only sleeps and syncs a small file
   --slow-ms MS         latency above which an update is slow (default 25)`;
 
 function namesOf<Name extends string>(option: string, text: string, known: readonly Name[]): Name[] {
