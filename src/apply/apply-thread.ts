@@ -296,6 +296,11 @@ export class ApplyThread {
     return this.#store.currentRevision;
   }
 
+  /** Number of keys that exist at the store's revision. */
+  get liveKeys(): number {
+    return this.#store.liveKeys;
+  }
+
   /** Handles a message from the main thread's port. Resolves to true if the thread has stopped. */
   async handle(message: ToApply): Promise<boolean> {
     switch (message.type) {

@@ -11,17 +11,20 @@ import { pipeline } from "node:stream/promises";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
 import { BackupError, revisionOf, type StateBuilder } from "../../backup/index.js";
 import { bufferBytes, silentLogger, type EntryBatch } from "../../platform/base/index.js";
+import { summarizeEnvironment, type NewEnvironment } from "../../storage/backend/index.js";
 import { BoltFile } from "../../storage/bolt/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { crc32c, Mailbox } from "../../platform/native/index.js";
 import type { RecordListener } from "../../storage/mvcc/index.js";
-import { copyFile, digestBytes } from "../../storage/snap/index.js";
+import { copyFile, databaseBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-data-dir.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
 
 const mailboxBytes = bufferBytes("replayMailbox");
 /** Maximum number of bytes sent to the apply loop before waiting for it to catch up. */
 const sentBytesMax = 8 << 20;
+/** Share of a database that may be unused before it is worth copying once more. */
+const wastedShareMax = 0.05;
 
 /** Observes a replay. */
 export interface ReplayListener {
@@ -29,6 +32,19 @@ export interface ReplayListener {
   started(snapshotPath: string): void;
   /** `record` is an encoded `KeyValue`, and is valid only during the call. */
   written(record: Uint8Array, revision: number, isDelete: boolean, timeMs: number): void;
+}
+
+interface BuilderOptions {
+  readonly listener?: ReplayListener;
+  /** Receives the progress of each conversion from bbolt to LMDB. */
+  readonly onProgress?: ((bytes: number, total: number) => void) | undefined;
+}
+
+interface BuiltDatabase {
+  readonly environment: NewEnvironment;
+  readonly keys: number;
+  /** Index of the last entry that it includes. */
+  readonly consistentIndex: number;
 }
 
 /**
@@ -40,16 +56,18 @@ export class BackupStateBuilder implements StateBuilder {
   readonly #snapshotPath: string;
   readonly #dbPath: string;
   readonly #listener: ReplayListener | undefined;
+  readonly #onProgress: BuilderOptions["onProgress"];
   #snapshotRevision = 0;
   #timeMs = 0;
   /**
-   * Applies the Raft entries. Null until the first one, so that a snapshot with no entries to replay is never converted
-   * from bbolt to LMDB.
+   * Applies the Raft entries. Null until the first one, so that a snapshot with no entries to replay is converted
+   * from bbolt to LMDB only if that is the format asked for.
    */
   #replay: Replay | null = null;
 
   /** Temporary files are created in `directory`, which must exist. */
-  constructor(directory: string, listener?: ReplayListener) {
+  constructor(directory: string, { listener, onProgress }: BuilderOptions = {}) {
+    this.#onProgress = onProgress;
     this.#listener = listener;
     this.#directory = directory;
     this.#snapshotPath = join(directory, "snapshot.db");
@@ -91,25 +109,52 @@ export class BackupStateBuilder implements StateBuilder {
   async finish(): Promise<string> {
     if (this.#replay === null) return this.#snapshotPath;
     await this.#replay.close();
+    return this.#convertToBolt();
+  }
+
+  /** Like `finish`, but the result is an LMDB file, which can become a member's database. */
+  async finishDatabase(): Promise<BuiltDatabase> {
+    const replay = (this.#replay ??= await this.#startReplay());
+    await replay.close();
+    const environment = { dbPath: this.#dbPath, quotaBytes: quotaFor(statSync(this.#dbPath).size) };
+    // The log holds the cluster's compactions but not its defragmentations, so the file could exceed the quota.
+    if (summarizeEnvironment(environment).wastedShare > wastedShareMax)
+      await this.#convertFromBolt(await this.#convertToBolt());
+    return { environment, keys: replay.liveKeys, consistentIndex: replay.lastIndex };
+  }
+
+  /** Replaces the LMDB file with a bbolt file, and returns its path. */
+  async #convertToBolt(): Promise<string> {
     const path = join(this.#directory, "state.db");
-    await rm(this.#snapshotPath);
     await writeBoltFile(this.#dbPath, path, () => {});
     await rm(this.#dbPath);
     return path;
   }
 
-  async #startReplay(): Promise<Replay> {
-    const listener = this.#listener;
-    listener?.started(this.#snapshotPath);
-    const fileBytes = statSync(this.#snapshotPath).size - digestBytes;
-    const quotaBytes = quotaFor(fileBytes);
-    const file = BoltFile.open(this.#snapshotPath, fileBytes);
+  /** Replaces a bbolt file with the LMDB file. */
+  async #convertFromBolt(path: string): Promise<void> {
+    const fileBytes = databaseBytes(path);
+    const file = BoltFile.open(path, fileBytes);
     try {
-      const { into } = await copyFile({ from: file, dbPath: this.#dbPath, quotaBytes });
+      const onProgress = (bytes: number): void => this.#onProgress?.(bytes, fileBytes);
+      const { into } = await copyFile({
+        from: file,
+        dbPath: this.#dbPath,
+        quotaBytes: quotaFor(fileBytes),
+        onProgress,
+      });
       await into.flush().finally(() => into.close());
     } finally {
       file.close();
     }
+    await rm(path);
+  }
+
+  async #startReplay(): Promise<Replay> {
+    const listener = this.#listener;
+    listener?.started(this.#snapshotPath);
+    const quotaBytes = quotaFor(databaseBytes(this.#snapshotPath));
+    await this.#convertFromBolt(this.#snapshotPath);
     const replay = await Replay.start(
       this.#dbPath,
       quotaBytes,
@@ -158,6 +203,8 @@ class Replay {
         quotaBackendBytes,
         backendBatchLimit: 10_000,
         backendBatchIntervalMs: 100,
+        // Skips the check of the whole file at the start. Building the key index verifies each record.
+        backendCheckIntervalMs: Infinity,
         snapshotDir: dirname(dbPath),
         // The default. A learner beyond it is accepted if its entry says so, or once it has started.
         maxLearners: 1,
@@ -178,6 +225,14 @@ class Replay {
       },
     );
     return new Replay(thread, toApply, lastIndex, failed);
+  }
+
+  get lastIndex(): number {
+    return this.#lastIndex;
+  }
+
+  get liveKeys(): number {
+    return this.#thread.liveKeys;
   }
 
   /**

@@ -2,8 +2,9 @@
  * Builds a member's data directory from a snapshot file, as `etcdutl snapshot restore` does. Keys, leases, users and
  * alarms come from the file. The members and the cluster ID are new.
  */
-import { join } from "node:path";
-import { latin1Of, silentLogger, type EtcdUrl } from "../../platform/base/index.js";
+import { renameSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { compareBytes, silentLogger, syncPath, type EtcdUrl } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
 import { parseUrls } from "../../platform/config/index.js";
 import { formatConfState, formatMember, memberIdText, type Member } from "../../state/membership/index.js";
@@ -11,9 +12,12 @@ import { decodeTenantSettings, emptyConfState, encodeTenantSettings, type ConfSt
 import {
   Bucket,
   encodeUint64,
+  EnvironmentWriter,
   metaKey,
   revisionKey,
+  summarizeEnvironment,
   tenantsKey,
+  type NewEnvironment,
   type SmallBucket,
 } from "../../storage/backend/index.js";
 import { bumpedRevisionMax, copyFile, valueOf, type CopiedFile } from "../../storage/snap/index.js";
@@ -25,24 +29,30 @@ import {
   type MemberIdentity,
 } from "../bootstrap/bootstrap.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
+import { makeDirDurably } from "../disk/directories.js";
 import { memberPaths, type DataDirs } from "../disk/member-paths.js";
 import { createDataDir, createMemberWal, makeMember, quotaFor, RestoreError } from "../disk/new-data-dir.js";
 import { StartupResolver } from "../bootstrap/peer-url-match.js";
 import { estimatedBytes, requireSpace } from "../disk/staging-space.js";
 import { HistoryFile } from "../divergence/history-file.js";
 
-/** An open snapshot file, and the token of the cluster to create from it. */
+/** An open bbolt file, which is copied. */
 interface OpenSnapshotFile {
   readonly file: BoltFile;
   readonly fileBytes: number;
-  readonly token: string;
 }
 
+/** The data of a new cluster. An LMDB file must be closed and on the member's volume, and is moved instead of copied. */
+type RestoredData = OpenSnapshotFile | NewEnvironment;
+
 /**
- * Provides a snapshot that stays open until `use` resolves. It may create temporary files in `scratchDir`, which is
- * removed afterwards.
+ * Provides the data, and the token of the cluster to create from it. A file stays open until `use` resolves. The source
+ * may create temporary files in `scratchDir`, which is removed afterwards.
  */
-export type SnapshotSource = (scratchDir: string, use: (snapshot: OpenSnapshotFile) => Promise<void>) => Promise<void>;
+export type SnapshotSource = (
+  scratchDir: string,
+  use: (snapshot: RestoredData & { readonly token: string }) => Promise<void>,
+) => Promise<void>;
 
 interface RestoreOptions extends DataDirs, CopyOptions {
   readonly name: string;
@@ -84,15 +94,13 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
   await createDataDir(options, (staging) => {
     // The source may write files of its own before the snapshot's size is known.
     requireSpace(staging, 0);
-    return snapshot(join(staging.dataDir, "snapshot"), async ({ file, fileBytes, token }) => {
-      requireSpace(staging, estimatedBytes(file, staging));
+    return snapshot(join(staging.dataDir, "snapshot"), async ({ token, ...data }) => {
+      requireSpace(staging, "file" in data ? estimatedBytes(data.file, staging) : 0);
       const { members, self } = clusterOf(token);
       const cluster = { identity: planFoundingMember(members, self), members };
       // This file needs no staging, because it is ignored without its WAL.
       const { historyFile } = memberPaths(options.dataDir, options.walDir);
-      await makeMember(staging, (held) =>
-        writeNewCluster(held, { file, fileBytes }, cluster, { ...options, historyFile }),
-      );
+      await makeMember(staging, (held) => writeNewCluster(held, data, cluster, { ...options, historyFile }));
     });
   });
 }
@@ -103,11 +111,11 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
  */
 export async function writeNewCluster(
   held: HeldDataDir,
-  { file, fileBytes }: Pick<OpenSnapshotFile, "file" | "fileBytes">,
+  data: RestoredData,
   cluster: NewCluster,
   options: CopyOptions & { readonly historyFile?: string },
 ): Promise<number> {
-  const revision = await writeDatabase(file, fileBytes, held, cluster.members, options);
+  const revision = await writeDatabase(data, held, cluster.members, options);
   const walMetadata = await writeLog(held, cluster);
   if (options.historyFile === undefined || cluster.members.length === 1) return revision;
   const history = new HistoryFile({ path: options.historyFile, walMetadata, logger: silentLogger });
@@ -129,45 +137,62 @@ const confStateOf = (members: readonly Member[]): ConfState => ({
   voters: members.map(({ id }) => id).toSorted((a, b) => (a < b ? -1 : 1)),
 });
 
-/** Returns the `meta` bucket entries that describe the new WAL. */
-function newMeta(members: readonly Member[]): ReadonlyMap<string, Uint8Array> {
-  return new Map([
-    [latin1Of(metaKey.confState), formatConfState(confStateOf(members))],
-    [latin1Of(metaKey.consistentIndex), encodeUint64(members.length)],
-    [latin1Of(metaKey.term), encodeUint64(firstTerm)],
-  ]);
+/** A database without members, and its tenant settings. */
+interface StagedDatabase extends CopiedFile {
+  readonly tenants: Uint8Array | undefined;
+}
+
+const memberBuckets: readonly SmallBucket[] = [Bucket.Members, Bucket.MembersRemoved];
+
+async function copyDatabase(
+  { file, fileBytes }: OpenSnapshotFile,
+  dbPath: string,
+  { onProgress, turn: maybeYield }: CopyOptions,
+): Promise<StagedDatabase> {
+  const tenants = valueOf(file, Bucket.Cluster, tenantsKey);
+  const filter = (bucket: SmallBucket): boolean => !memberBuckets.includes(bucket);
+  const copied = await copyFile({
+    from: file,
+    dbPath,
+    quotaBytes: quotaFor(fileBytes),
+    filter,
+    onProgress,
+    maybeYield,
+  });
+  return { ...copied, tenants };
+}
+
+function moveDatabase(from: NewEnvironment, dbPath: string): StagedDatabase {
+  const records = summarizeEnvironment(from);
+  makeDirDurably(dirname(dbPath));
+  renameSync(from.dbPath, dbPath);
+  syncPath(dirname(dbPath));
+  const into = EnvironmentWriter.reopen({ ...from, dbPath }, records);
+  for (const bucket of memberBuckets) for (const { key } of into.entries(bucket)) into.delete(bucket, key);
+  const tenants = into.entries(Bucket.Cluster).find(({ key }) => compareBytes(key, tenantsKey) === 0)?.value;
+  return { into, lastMain: records.lastMain, tenants };
 }
 
 /** Returns the revision of the last record. */
 async function writeDatabase(
-  file: BoltFile,
-  fileBytes: number,
-  { paths }: HeldDataDir,
+  data: RestoredData,
+  { paths: { dbPath } }: HeldDataDir,
   members: readonly Member[],
-  { bumpRevision, onProgress, turn: maybeYield }: CopyOptions,
+  options: CopyOptions,
 ): Promise<number> {
-  const meta = newMeta(members);
-  const copied = await copyFile({
-    from: file,
-    dbPath: paths.dbPath,
-    quotaBytes: quotaFor(fileBytes),
-    filter: (bucket: SmallBucket, key: Uint8Array) =>
-      bucket !== Bucket.Members &&
-      bucket !== Bucket.MembersRemoved &&
-      !(bucket === Bucket.Meta && meta.has(latin1Of(key))),
-    onProgress,
-    maybeYield,
-  });
-  const { into } = copied;
+  const { bumpRevision } = options;
+  const staged = "file" in data ? await copyDatabase(data, dbPath, options) : moveDatabase(data, dbPath);
+  const { into, tenants } = staged;
   try {
-    for (const [key, value] of meta) into.put(Bucket.Meta, Buffer.from(key, "latin1"), value, false);
+    into.put(Bucket.Meta, metaKey.confState, formatConfState(confStateOf(members)), false);
+    into.put(Bucket.Meta, metaKey.consistentIndex, encodeUint64(members.length), false);
+    into.put(Bucket.Meta, metaKey.term, encodeUint64(firstTerm), false);
     for (const member of members)
       into.put(Bucket.Members, Buffer.from(memberIdText(member.id)), Buffer.from(formatMember(member)), false);
-    const tenants = valueOf(file, Bucket.Cluster, tenantsKey);
     if (tenants !== undefined) into.put(Bucket.Cluster, tenantsKey, tenantsOf(tenants, members), false);
-    if (bumpRevision > 0) bump(copied, bumpRevision);
+    if (bumpRevision > 0) bump(staged, bumpRevision);
     await into.flush();
-    return copied.lastMain + bumpRevision;
+    return staged.lastMain + bumpRevision;
   } finally {
     into.close();
   }

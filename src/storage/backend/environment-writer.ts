@@ -6,16 +6,17 @@
 import { closeSync, fdatasyncSync, openSync } from "node:fs";
 import { assert, bufferBytes, latin1Of } from "../../platform/base/index.js";
 import { writeBack, type LoadedRecords } from "../../platform/native/index.js";
-import type { RecordsDigest } from "./backend.js";
+import type { BackendEntry, RecordsDigest } from "./backend.js";
 import { BlockPool } from "./blocks.js";
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { checksKey, checksumOf, Digests } from "./checks.js";
 import type { Dictionary } from "./dictionaries.js";
 import { LmdbCommitter } from "./lmdb-committer.js";
 import { LmdbStores } from "./lmdb-stores.js";
-import { hasNamesAsKeys, storedKeyOf, storedValueOf } from "./long-keys.js";
+import { entriesFromStored, hasNamesAsKeys, storedKeyOf, storedValueOf } from "./long-keys.js";
 import { RecordCompression } from "./record-compression.js";
 import { SegmentQueue } from "./segment-queue.js";
+import { wastedShareOf } from "./sizes.js";
 import { decodeUint64 } from "./uint64.js";
 
 /** Keys of `meta` that are excluded from its digest. */
@@ -46,6 +47,24 @@ export function emptyEnvironment(dbPath: string): void {
   LmdbStores.reset({ dbPath, quotaBytes: 0 });
 }
 
+/** Describes an environment that is not open. */
+interface EnvironmentSummary extends LoadedRecords {
+  /** Upper bound for the share of its size that compactions have left unused. */
+  readonly wastedShare: number;
+}
+
+export function summarizeEnvironment(environment: NewEnvironment): EnvironmentSummary {
+  const stores = LmdbStores.reopen(environment);
+  try {
+    const digests = stores.readDigests();
+    const { count, sum: checksums } = digests.of(Bucket.Key);
+    const wastedShare = digests.removed.count === 0 ? 0 : wastedShareOf(stores.usage());
+    return { count, checksums, valueBytes: digests.recordBytes, lastMain: stores.lastRevision().main, wastedShare };
+  } finally {
+    stores.close();
+  }
+}
+
 export class EnvironmentWriter {
   readonly #environment: NewEnvironment;
   #stores: LmdbStores;
@@ -60,7 +79,7 @@ export class EnvironmentWriter {
   #newRecords = 0;
   #settle: { resolve: () => void; reject: (error: Error) => void } | null = null;
 
-  /** Creates the environment. If `loaded` is given, opens the existing one into which those records were loaded. */
+  /** Creates the environment. If `loaded` is given, opens the existing one that holds those records. */
   constructor(environment: NewEnvironment, loaded?: LoadedRecords) {
     this.#environment = environment;
     this.#stores = loaded === undefined ? LmdbStores.open(environment) : LmdbStores.reopen(environment);
@@ -81,6 +100,14 @@ export class EnvironmentWriter {
     });
   }
 
+  /** Opens a complete environment, which holds `records`, to amend it. */
+  static reopen(environment: NewEnvironment, records: LoadedRecords): EnvironmentWriter {
+    const writer = new EnvironmentWriter(environment, records);
+    for (const bucket of smallBuckets)
+      for (const { key, value } of writer.#stores.readEntries(bucket)) writer.#noteSmall(bucket, key, value);
+    return writer;
+  }
+
   /** Bytes buffered in memory for the next `flush`. */
   get bytes(): number {
     return this.#queue.bytes;
@@ -89,6 +116,12 @@ export class EnvironmentWriter {
   /** Digest of the records that have been flushed. */
   get recordsDigest(): RecordsDigest {
     return this.#digests.of(Bucket.Key);
+  }
+
+  /** Returns the entries of a small bucket that have been flushed. */
+  entries(bucket: SmallBucket): BackendEntry[] {
+    this.#stores.refresh();
+    return entriesFromStored(bucket, this.#stores.readEntries(bucket));
   }
 
   /** Adds an entry. Set `append` if its key is greater than all others in the bucket. A record may be put only once. */

@@ -39,7 +39,13 @@ export { checkDigest, checksumsModulus, corruptionError, StoreCorruptError } fro
 export { CommitTimer } from "./commit-timer.js";
 export { CorruptFile, type BucketCensus } from "./corrupt-file.js";
 export { EnvironmentCopy } from "./environment-copy.js";
-export { emptyEnvironment, EnvironmentWriter, makeEnvironment, type NewEnvironment } from "./environment-writer.js";
+export {
+  emptyEnvironment,
+  EnvironmentWriter,
+  makeEnvironment,
+  summarizeEnvironment,
+  type NewEnvironment,
+} from "./environment-writer.js";
 export { LmdbBackend } from "./lmdb-backend.js";
 export {
   beginCheck,

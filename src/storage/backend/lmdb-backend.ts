@@ -146,12 +146,7 @@ export class LmdbBackend implements Backend {
   }
 
   #noteLastRecord(): void {
-    const { key, decoder } = this.#stores;
-    const end = { main: 0, sub: 0, tombstone: false } as RevisionKey & Uint8Array;
-    for (const _ of key.getRange({ reverse: true, limit: 1, end })) {
-      this.#lastMain = decoder.main;
-      this.#lastSub = decoder.sub;
-    }
+    ({ main: this.#lastMain, sub: this.#lastSub } = this.#stores.lastRevision());
   }
 
   get consistentIndex(): number {

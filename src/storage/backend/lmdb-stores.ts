@@ -299,6 +299,13 @@ export class LmdbStores {
     return true;
   }
 
+  /** Returns the revision of the last record, or zeros if there is none. */
+  lastRevision(): ScanPosition {
+    const end = { main: 0, sub: 0, tombstone: false } as RevisionKey & Uint8Array;
+    const [last] = this.key.getRange({ reverse: true, limit: 1, end });
+    return last === undefined ? { main: 0, sub: 0 } : { main: this.decoder.main, sub: this.decoder.sub };
+  }
+
   /** Returns a copy of a value in a small bucket. */
   readSmall(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined {
     const stored = this.small(bucket).getBinary(key);

@@ -35,6 +35,12 @@ export function paddingOf(usage: FileUsage): number {
   return Math.max(0, Math.min(usage.overflowBytes / 2, usage.recordPagesBytes - packedBytesOf(usage)));
 }
 
+/** Returns an upper bound for the share of the reported size that a copy of uncompressed records would save. */
+export function wastedShareOf(usage: FileUsage): number {
+  const neededBytes = usage.usedBytes - usage.recordPagesBytes + packedBytesOf(usage);
+  return 1 - neededBytes / sizesOf(usage, paddingOf(usage)).total;
+}
+
 /**
  * `paddingBytesPeak` is the most padding that the file has had. Subtracting only the current padding would make the
  * total grow with each compaction, which turns padding into free pages.

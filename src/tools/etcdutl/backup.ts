@@ -113,9 +113,9 @@ const verifyRemedy =
   "takes a new snapshot if one is needed; then verify again. If the cluster is lost, restore a listed range with --to-revision.";
 
 /** A state that has been rebuilt from a backup. */
-export interface BuiltState extends Point {
-  /** A bbolt file with the state. */
-  readonly path: string;
+interface BuiltState extends Point {
+  /** Holds the state. The caller must finish it. */
+  readonly builder: BackupStateBuilder;
   readonly history: string;
 }
 
@@ -129,6 +129,7 @@ export async function buildState(
   invocation: Invocation<Flags>,
   target: BackupTarget,
   directory: string,
+  onProgress?: (bytes: number, total: number) => void,
 ): Promise<BuiltState> {
   const { store, histories } = await openLocation(location, invocation);
   const history = chooseHistory(histories, target.history);
@@ -138,11 +139,11 @@ export async function buildState(
       history: history.id,
     });
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  const builder = new BackupStateBuilder(directory);
+  const builder = new BackupStateBuilder(directory, { onProgress });
   const progress = new Progress("applying Raft entries", (entries) => `${entries} entries`);
   try {
     const point = await restoreState({ store, history, target, builder, onUnusable, onProgress: progress.update });
-    return { ...point, path: await builder.finish(), history: history.id };
+    return { ...point, builder, history: history.id };
   } finally {
     progress.end();
   }

@@ -43,9 +43,10 @@ async function printBackup(location: string, invocation: EventsInvocation, print
     throw badArguments(
       "a continuous backup requires --to-revision or --to-time, or --deleted-since; --list-deletions helps to find them",
     );
-  return withScratchDirectory(async (directory) =>
-    printer.addDatabase((await buildState(location, invocation, target, directory)).path),
-  );
+  return withScratchDirectory(async (directory) => {
+    const { builder } = await buildState(location, invocation, target, directory);
+    return printer.addDatabase(await builder.finish());
+  });
 }
 
 async function printSnapshot(path: string, invocation: EventsInvocation, printer: EventPrinter): Promise<Coverage> {

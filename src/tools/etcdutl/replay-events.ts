@@ -54,7 +54,7 @@ async function replay(
   const snapshots = whole.snapshots.filter(({ index }) => from.index <= index && index <= start.index);
   const progress = new Progress("applying Raft entries", (entries) => `${entries} entries`);
   return withScratchDirectory(async (directory) => {
-    const builder = new BackupStateBuilder(directory, listener);
+    const builder = new BackupStateBuilder(directory, { listener });
     const history = { ...whole, snapshots };
     const end = await restoreState({ store, history, target, builder, onUnusable, onProgress: progress.update });
     await builder.close();

@@ -7,17 +7,8 @@ import { crc32c } from "../../platform/native/index.js";
 import { decodeKeyValue } from "../../proto/index.js";
 import { restoreMember, type SnapshotSource } from "../../server/index.js";
 import { Bucket, metaKey, RevisionKeyReader } from "../../storage/backend/index.js";
-import { hasDigest, readSnapshotPosition } from "../../storage/snap/index.js";
-import {
-  buildState,
-  type BuiltState,
-  isBackup,
-  listCommand,
-  printRestored,
-  targetFlags,
-  targetOf,
-  verifyCommand,
-} from "./backup.js";
+import { hasDigest } from "../../storage/snap/index.js";
+import { buildState, isBackup, listCommand, printRestored, targetFlags, targetOf, verifyCommand } from "./backup.js";
 import { checkDigest, databaseBytes, openChecked, requireFile } from "./database.js";
 import { keyFlag, keysOf } from "./encryption.js";
 import { eventsCommand } from "./events.js";
@@ -96,13 +87,6 @@ The columns are a hash of the contents, the last revision, the number of keys, t
       });
     }),
 });
-
-/**
- * Derives the cluster token for a restore from a backup. It keeps members of the old cluster, and hosts that restored a
- * different state, from joining the new cluster.
- */
-const restoredClusterToken = (state: string, history: string): string =>
-  `${history} ${readSnapshotPosition(state).index}`;
 
 /** Returns the path of the snapshot as a plain bbolt file. */
 async function verifiedSnapshot(
@@ -185,32 +169,24 @@ The result belongs to a new cluster. To restore several members, run it for each
     let bytes = 0;
     let token = flags["initial-cluster-token"];
     let printSummary = (): void => {};
-    const snapshot: SnapshotSource = async (dir, use) => {
-      const open = async (state: string, built?: BuiltState): Promise<void> => {
-        const file = openChecked(state);
-        bytes = databaseBytes(state);
-        try {
-          if (built !== undefined) {
-            if (!invocation.flagSet.isChanged("initial-cluster-token"))
-              token = restoredClusterToken(state, built.history);
-            const { totalKey } = statusOf(file);
-            printSummary = () => printRestored(invocation, built, totalKey);
-          }
-          await use({ file, fileBytes: bytes, token });
-        } finally {
-          progress.end();
-          file.close();
-        }
-      };
-      if (isContinuousBackup) {
-        const built = await buildState(path, invocation, target, dir);
-        return open(built.path, built);
-      }
-      await open(await verifiedSnapshot(databaseFileAt(path), dir, flags["skip-hash-check"], await keysOf(invocation)));
+    const fromBackup: SnapshotSource = async (dir, use) => {
+      const state = await buildState(path, invocation, target, dir, progress.update);
+      const { environment, keys, consistentIndex } = await state.builder.finishDatabase();
+      // This token keeps members of the old cluster, and hosts that restored a different state, out of the new cluster.
+      if (!invocation.flagSet.isChanged("initial-cluster-token")) token = `${state.history} ${consistentIndex}`;
+      printSummary = () => printRestored(invocation, state, keys);
+      await use({ ...environment, token });
+    };
+    const fromFile: SnapshotSource = async (dir, use) => {
+      const keys = await keysOf(invocation);
+      const boltPath = await verifiedSnapshot(databaseFileAt(path), dir, flags["skip-hash-check"], keys);
+      const file = openChecked(boltPath);
+      bytes = databaseBytes(boltPath);
+      await use({ file, fileBytes: bytes, token }).finally(() => file.close());
     };
     log("info", "restoring snapshot", logFields);
     try {
-      await restoreMember(snapshot, {
+      await restoreMember(isContinuousBackup ? fromBackup : fromFile, {
         dataDir,
         walDir,
         name: flags.name,
@@ -221,6 +197,8 @@ The result belongs to a new cluster. To restore several members, run it for each
       });
     } catch (error) {
       throw toCommandError(error);
+    } finally {
+      progress.end();
     }
     log("info", "restored snapshot", { ...logFields, "initial-cluster-token": token });
     printSummary();
