@@ -31,6 +31,8 @@ export interface LoadResult {
   readonly succeededMin: number;
   readonly succeededMax: number;
   readonly failed: number;
+  /** The longest time in which a request was waiting and none succeeded, if the generator reports it. */
+  readonly pauseMsMax?: number;
   /** User and system time of all server processes per completed request. */
   readonly cpuUs: number;
   /** CPU time of the generator per completed request. */
@@ -64,6 +66,8 @@ export interface LoadSettings {
   readonly dir: string;
   /** If set, the measurement ends when this file is removed, or after `measureMs` at the latest. */
   readonly whileFile?: string;
+  /** If set, the load ends after this many requests at the latest. */
+  readonly requestsMax?: number;
   /** File that receives the scheduled time and the response time of each successful request; see native/loadgen. */
   readonly timelineFile?: string;
 }
@@ -74,6 +78,7 @@ interface LoadOutput {
   readonly succeededTotal: number;
   readonly failed: Readonly<Record<string, number>>;
   readonly unfinished: number;
+  readonly pauseMsMax: number;
   readonly serverCpuSeconds: number;
   readonly ownCpuSeconds: number;
   readonly threads: readonly ThreadCpu[];
@@ -93,7 +98,7 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
   const token = tokens && "-";
   const poisson = settings.isPoisson === true ? 1 : undefined;
   const given = { prefix, token, poisson, while: whileFile, timeline: timelineFile, ...target.tls };
-  const list = Object.entries({ ...args, ...more, ...given })
+  const list = Object.entries({ ...args, ...more, ...given, "requests-max": settings.requestsMax })
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${name}=${value}`);
   const meter = new ForeignCpuMeter(target);
@@ -111,6 +116,7 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
     succeededMin: printed.succeededTotal,
     succeededMax: printed.succeededTotal + unconfirmed,
     failed: unconfirmed,
+    pauseMsMax: printed.pauseMsMax,
     cpuUs: (preciseCpuSeconds(printed.threads, printed.serverCpuSeconds, target.pids.length) * 1e6) / printed.completed,
     generatorCpuUs: (printed.ownCpuSeconds * 1e6) / printed.completed,
     foreignCpu,

@@ -31,11 +31,21 @@ export class Metrics {
     return values.length === 0 ? Number.NaN : values.reduce((sum, value) => sum + value, 0);
   }
 
+  /** Returns the value of a label in the first series with this name. */
+  label(name: string, label: string): string | undefined {
+    return labelOf(this.#lines.find((line) => nameOf(line) === name) ?? "", label);
+  }
+
+  /** Returns the series in which a label has this value. */
+  where(label: string, value: string): Metrics {
+    return new Metrics(this.#lines.filter((line) => labelOf(line, label) === value).join("\n"));
+  }
+
   /** Returns a histogram summed over all labels except `le`. It is empty if there is no such series. */
   histogram(name: string): Histogram {
     const counts = new Map<number, number>();
     for (const line of this.#lines) {
-      const bound = nameOf(line) === `${name}_bucket` ? /[{,]le="([^"]+)"/.exec(line)?.[1] : undefined;
+      const bound = nameOf(line) === `${name}_bucket` ? labelOf(line, "le") : undefined;
       if (bound === undefined) continue;
       const key = bound === "+Inf" ? Number.POSITIVE_INFINITY : Number(bound);
       counts.set(key, (counts.get(key) ?? 0) + valueOf(line));
@@ -48,17 +58,23 @@ export class Metrics {
 const scrapeTimeoutMs = 10_000;
 
 const nameOf = (line: string): string => /^[^{ ]+/.exec(line)![0];
+const labelOf = (line: string, label: string): string | undefined =>
+  new RegExp(`[{,]${label}="([^"]+)"`).exec(line)?.[1];
 const valueOf = (line: string): number => Number(line.slice(line.lastIndexOf(" ") + 1));
 
-/** Returns the histogram of the observations made between two scrapes. */
-export function histogramDelta(before: Histogram, after: Histogram): Histogram {
-  const at = (bound: number): number => before.buckets.find(([each]) => each === bound)?.[1] ?? 0;
+function combine(a: Histogram, b: Histogram, sign: 1 | -1): Histogram {
+  const at = (bound: number): number => b.buckets.find(([each]) => each === bound)?.[1] ?? 0;
   return {
-    count: after.count - before.count,
-    sum: after.sum - before.sum,
-    buckets: after.buckets.map(([bound, count]) => [bound, count - at(bound)]),
+    count: a.count + sign * b.count,
+    sum: a.sum + sign * b.sum,
+    buckets: a.buckets.map(([bound, count]) => [bound, count + sign * at(bound)]),
   };
 }
+
+/** Returns the histogram of the observations made between two scrapes. */
+export const histogramDelta = (before: Histogram, after: Histogram): Histogram => combine(after, before, -1);
+
+export const histogramSum = (a: Histogram, b: Histogram): Histogram => combine(a, b, 1);
 
 /**
  * Estimates a quantile like Prometheus's histogram_quantile, by linear interpolation within a bucket. Returns NaN if
@@ -81,4 +97,12 @@ export function shareWithin({ count, buckets }: Histogram, bound: number): numbe
   return (buckets.find(([each]) => each === bound)?.[1] ?? Number.NaN) / count;
 }
 
+export const meanMs = ({ sum, count }: Histogram): number => (count === 0 ? 0 : (1000 * sum) / count);
+
+/** Returns a value that no observation exceeds: the bound of the highest bucket in use, or the sum if that is lower. */
+export function upperBound({ count, sum, buckets }: Histogram): number {
+  return Math.min(sum, buckets.find(([, upTo]) => upTo >= count)?.[0] ?? 0);
+}
+
+export const peerRoundTrips = "etcd_network_peer_round_trip_time_seconds";
 export const walFsync = "etcd_disk_wal_fsync_duration_seconds";

@@ -17,7 +17,12 @@ test("rejects invalid options with an error that names them", () => {
   assertRejected(/--members: 2.5 is not a whole number/, "--members", "2.5");
   assertRejected(/--heartbeats: x is not/, "--tune", "--heartbeats", "10,x");
   assertRejected(/--endpoints must not be empty/, "--endpoints", "");
-  assertRejected(/--endpoints and --members/, "--endpoints", "a:1", "--members", "3");
+  for (const option of ["--members=3", "--all", "--page", "--kubernetes", "--turns=2", "--folder=a", "--heartbeats=5"])
+    assertRejected(/does not apply to a run with --endpoints/, "--endpoints=a:1", "--tune", option);
+  assertRejected(/--value does not apply to a run with --tune/, "--tune", "--value=5");
+  assertRejected(/--html requires --endpoints/, "--html=a");
+  assertRejected(/--elections requires --tune/, "--elections=500");
+  assertRejected(/--value: 1.5 is not a whole number/, "--value=1.5");
   assertRejected(/--kubernetes and --only/, "--kubernetes", "--only", "wal");
   assertRejected(/--cold and --after-idle/, "--cold", "--after-idle", "5");
   assertRejected(/--after-idle: soon is not/, "--after-idle", "soon");

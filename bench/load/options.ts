@@ -33,13 +33,17 @@ export interface BenchOptions {
   readonly connectionFlags: ConnectionFlags;
   /** Load the existing cluster even if it holds other data. */
   readonly yes: boolean;
+  /** File that receives the report on the existing cluster as an HTML page. */
+  readonly html: string | undefined;
+  /** The HTML page of an earlier run to compare with. */
+  readonly compare: string | undefined;
   /** A smoke test, whose results are not meaningful. */
   readonly quick: boolean;
   /** Measure the results of docs/benchmarks.md, or the parts that `only` or `all` selects, and print Markdown. */
   readonly page: boolean;
   /** Run only the "kubernetes" workload. */
   readonly kubernetes: boolean;
-  /** Instead of comparing with etcd, run etcd-ts clusters with each combination in `grid`. */
+  /** Recommend settings for the existing cluster. Without one, run etcd-ts clusters with each combination in `grid`. */
   readonly tune: boolean;
   readonly grid: Grid;
   /**
@@ -67,6 +71,27 @@ export interface BenchOptions {
   readonly scale: number;
 }
 
+const reportUsage = `  --tune            also saturate that cluster, and recommend values for --heartbeat-interval, --election-timeout,
+                    --snapshot-count and --snapshot-catchup-entries; no member is restarted or reconfigured
+  --html FILE       also write the report as one self-contained HTML page with charts
+  --compare FILE    compare with an earlier run, given as the page that its --html wrote`;
+
+export const etcdBenchUsage = `etcd-bench --endpoints A,B,C [options]
+
+Loads a running etcd-ts or etcd cluster, and reports what it sustains and what limits it.
+
+  --endpoints A,B   the host:port of its members
+  --yes             load the cluster even if it holds other data
+${connectionUsage}
+${reportUsage}
+  --quick           a short run, as a smoke test; its results are not meaningful
+  --only A,B        run only these scenarios
+  --seconds S       measurement time per scenario (default 4)
+  --warmup S        warm-up time per scenario (default 1)
+  --keys N          number of distinct keys to put (default 500000)
+  --value N         value size in bytes (default 256)
+  --seed N          random seed for the order of keys (default 1)`;
+
 export const usage = `npm run bench -- [options]
   --quick           one short run (about 2 minutes), as a smoke test; its results are not meaningful
   --members N       number of members per cluster (default: a single server, and the scenarios also on three)
@@ -80,7 +105,8 @@ export const usage = `npm run bench -- [options]
   --endpoints A,B   load an existing etcd-ts or etcd cluster instead; give the host:port of its members
   --yes             load that cluster even if it holds other data
 ${connectionUsage}
-  --tune            instead, run etcd-ts clusters over a grid of options (about 6 minutes); the default grid is
+${reportUsage}
+  --tune            without --endpoints, run etcd-ts clusters over a grid of options (about 6 minutes); the default is
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
   --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
                     slow (one run, under 10 minutes)
@@ -105,20 +131,42 @@ const quick = { turns: 1, seconds: 1.5, warmup: 0.5, content: 20_000, scale: 0.1
 
 /** Pairs of groups of options. No option of one group can be combined with an option of the other. */
 const conflicts: readonly (readonly [readonly string[], readonly string[]])[] = [
-  [["endpoints"], ["members", "peer-rtt"]],
   [["kubernetes"], ["only"]],
   [
     ["mutual-tls", "cold", "after-idle"],
-    ["endpoints", "tune", "kubernetes", "page", "all"],
+    ["kubernetes", "page", "all"],
   ],
   [["cold"], ["after-idle"]],
   [["peer-rtt"], ["page"]],
-  [
-    ["ours-only", "baseline"],
-    ["endpoints", "tune", "page"],
-  ],
+  [["ours-only", "baseline"], ["page"]],
   [["ours-only"], ["baseline"]],
 ];
+
+const gridOptions = ["heartbeats", "elections", "snapshot-counts"];
+const reportOptions = ["yes", "html", "compare"];
+const loadOptions = ["quick", "only", "seconds", "warmup", "keys", "value", "seed"];
+
+/** Options that select a mode, in order of precedence, with the options that need the mode and the others that apply. */
+const modes = [
+  { name: "endpoints", own: [...reportOptions, ...Object.keys(connectionOptions)], shared: ["tune", ...loadOptions] },
+  { name: "tune", own: gridOptions, shared: ["quick", "scale", "seed", "folder", "peer-rtt"] },
+];
+
+/** Throws if one of the given options would have no effect, or contradicts another. */
+function checkCombination(given: readonly string[]): void {
+  const mode = modes.find(({ name }) => given.includes(name));
+  for (const option of given) {
+    if (mode?.name === option || mode?.own.includes(option) || mode?.shared.includes(option)) continue;
+    const needed = modes.find(({ own }) => own.includes(option));
+    if (needed !== undefined && !given.includes("endpoints")) throw new Error(`--${option} requires --${needed.name}`);
+    if (mode !== undefined) throw new Error(`--${option} does not apply to a run with --${mode.name}`);
+  }
+  for (const groups of conflicts) {
+    const [first, second] = groups.map((group) => group.find((name) => given.includes(name)));
+    if (first !== undefined && second !== undefined)
+      throw new Error(`--${first} and --${second} are mutually exclusive`);
+  }
+}
 
 /** Parses the arguments. Returns undefined for --help. Throws if an argument is invalid. */
 export function readOptions(args: readonly string[]): BenchOptions | undefined {
@@ -141,6 +189,8 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       endpoints: text,
       ...connectionOptions,
       yes: { type: "boolean" },
+      html: text,
+      compare: text,
       page: { type: "boolean" },
       kubernetes: { type: "boolean" },
       tune: { type: "boolean" },
@@ -161,12 +211,9 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
   // The argument is not quoted, because it may be a password.
   if (positionals.length > 0) throw new Error("unexpected argument without a flag; see --help");
   if (values.help === true) return undefined;
-  if (values.endpoints === "") throw new Error("--endpoints must not be empty");
-  for (const groups of conflicts) {
-    const [first, second] = groups.map((group) => group.find((name) => name in values));
-    if (first !== undefined && second !== undefined)
-      throw new Error(`--${first} and --${second} are mutually exclusive`);
-  }
+  for (const name of ["endpoints", "html", "compare"] as const)
+    if (values[name] === "") throw new Error(`--${name} must not be empty`);
+  checkCombination(Object.keys(values));
   const kubernetes = values.kubernetes === true;
   const members = integerOf("members", values.members, 1);
   if ("peer-rtt" in values && members === 1 && values.tune !== true)
@@ -185,6 +232,8 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
     endpoints: values.endpoints?.split(",") ?? [],
     connectionFlags: connectionFlagsOf(values),
     yes: values.yes === true,
+    html: values.html,
+    compare: values.compare,
     quick: values.quick === true,
     page: values.page === true,
     kubernetes,
@@ -199,9 +248,9 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
     warmupMs: Math.round(numberOf("warmup", values.warmup, base.warmup) * 1000),
     measureMs: Math.round(seconds * 1000),
     contentPuts: numberOf("content", values.content, base.content),
-    keys: numberOf("keys", values.keys, 500_000),
-    valueBytes: numberOf("value", values.value, 256),
-    seed: numberOf("seed", values.seed, 1),
+    keys: integerOf("keys", values.keys, 500_000),
+    valueBytes: integerOf("value", values.value, 256),
+    seed: integerOf("seed", values.seed, 1),
     folder: values.folder ?? tmpdir(),
     only: kubernetes ? ["kubernetes"] : (values.only?.split(",") ?? []),
     all: values.all === true,

@@ -1,6 +1,6 @@
 /**
- * Draws SVG plots that compare the servers: latency percentiles, puts per second over time, and latency by offered load
- * and by Kubernetes cluster size.
+ * Draws SVG plots that compare two servers or two runs: latency percentiles, puts per second over time, and latency by
+ * offered load and by Kubernetes cluster size.
  */
 import type { Histogram } from "hdr-histogram-js";
 import { median, percentileMs } from "./statistics.js";
@@ -15,10 +15,22 @@ const panelWidth = 440;
 const panelHeight = 300;
 const margin = { left: 64, right: 26, top: 34, bottom: 44 };
 const columns = 2;
-const colors = { ours: "#0b6fb8", etcd: "#c2571a" } as const;
+/** The colors of a panel's first and second series. */
+const colors = ["#0b6fb8", "#c2571a"] as const;
 /** Percentiles that get a tick. The axis is logarithmic in the fraction of slower requests. */
 const ticks = [50, 90, 99, 99.9, 99.99];
 const stepsPerDecade = 24;
+
+export type Points = readonly (readonly [x: number, y: number])[];
+
+/** One of the two things that a panel compares. Without points, it is left out of the legend. */
+export interface Series {
+  readonly name: string;
+  readonly points: Points;
+}
+
+/** Maps a value to a coordinate. */
+type Scale = (value: number) => number;
 
 /** One data series of one server or cluster. */
 export interface Curve {
@@ -31,19 +43,34 @@ export interface Curve {
   /** Curves with the same title share a panel. */
   readonly title: string;
   readonly serverKind: "ours" | "etcd";
-  readonly points: readonly (readonly [x: number, y: number])[];
+  readonly points: Points;
 }
+
+const byServer = (pointsOf: (kind: Curve["serverKind"]) => Points): Series[] => [
+  { name: "etcd-ts", points: pointsOf("ours") },
+  { name: "etcd", points: pointsOf("etcd") },
+];
+const firstRuns = (curves: readonly Curve[]): Series[] =>
+  byServer((kind) => curves.find(({ serverKind }) => serverKind === kind)?.points ?? []);
+const allRuns = (curves: readonly Curve[]): Series[] =>
+  byServer((kind) => curves.filter(({ serverKind }) => serverKind === kind).flatMap(({ points }) => points));
 
 const panels: Readonly<Record<Curve["plot"], (curves: readonly Curve[]) => string>> = {
   failover: drawFailoverPanel,
-  kubernetes: (curves) => drawLatencyPanel(curves, "nodes (x), write p99 (y)", 3),
-  "offered-load": (curves) => drawLatencyPanel(curves, "offered puts per second (x), latency (y)", 2),
+  kubernetes: (curves) => latencyPanel(curves[0]!.title, allRuns(curves), "nodes (x), write p99 (y)", 3),
+  "offered-load": (curves) =>
+    latencyPanel(curves[0]!.title, allRuns(curves), "offered puts per second (x), latency (y)", 2),
   hour: drawSoakPanel,
 };
 
 /** Draws one panel per scenario, showing latency by percentile. */
 export function drawLatencies(panels: readonly Panel[], caption: string): string {
-  return svgDocument(panels.map(drawPanel), caption);
+  const draw = (panel: Panel): string =>
+    percentilePanel(
+      panel.title,
+      byServer((kind) => percentilePoints(panel[kind])),
+    );
+  return svgDocument(panels.map(draw), caption);
 }
 
 /**
@@ -77,31 +104,43 @@ export function drawPercentages(
   percentages: readonly PercentagePanel[],
   { axisTitle, caption }: Readonly<Record<"axisTitle" | "caption", string>>,
 ): string {
-  return svgDocument(
-    percentages.map((panel) => drawPercentagePanel(panel, axisTitle)),
-    caption,
-  );
+  const drawn = percentages.map(({ title, rows }) => {
+    const series = byServer((kind) => rows.map((row, i) => [i, row[kind]]));
+    return barPanel(title, series, { rows: rows.map((row) => row.title), axisTitle });
+  });
+  return svgDocument(drawn, caption);
 }
 
-function drawPercentagePanel({ title, rows }: PercentagePanel, axisTitle: string): string {
+/** Draws horizontal bars. A point is an index into `rows` and a percentage. A dashed line marks `limit`. */
+export function barPanel(
+  title: string,
+  series: readonly Series[],
+  { rows, axisTitle, limit }: { readonly rows: readonly string[]; readonly axisTitle: string; readonly limit?: number },
+): string {
   const left = 140;
   const barHeight = 9;
-  const drawn = rows.map((row, i) => {
-    const middle = Math.round(((i + 0.7) * inner.height) / rows.length);
-    const bar = (name: keyof typeof colors, top: number): string => {
-      const width = 1 + Math.round((row[name] / 100) * (inner.width - left - margin.right));
+  const percentages = series.flatMap(({ points }) => points.map(([, percent]) => percent));
+  const percentMax = limit === undefined ? 100 : Math.max(2 * limit, ...percentages);
+  const widthOf: Scale = (percent) => 1 + Math.round((percent / percentMax) * (inner.width - left - margin.right));
+  const middleOf: Scale = (row) => Math.round(((row + 0.7) * inner.height) / rows.length);
+  const grid = rows.map(
+    (row, i) => `<text x="${left - 6}" y="${middleOf(i) + 4}" text-anchor="end" fill="#444">${escapeText(row)}</text>`,
+  );
+  if (limit !== undefined)
+    grid.push(`<path d="M${left + widthOf(limit)} 0V${inner.height}" stroke="#444" stroke-dasharray="4"/>`);
+  return frame(title, axisTitle, grid, series, (points, color) => {
+    const bars = points.map(([row, percent]) => {
+      const [top, width] = [middleOf(row) + (color === colors[0] ? -barHeight : 1), widthOf(percent)];
       return (
-        `<rect x="${left}" y="${top}" width="${width}" height="${barHeight}" fill="${colors[name]}"/>` +
-        `<text x="${left + width + 4}" y="${top + barHeight - 1}" font-size="10" fill="${colors[name]}">${row[name].toFixed(1)}%</text>`
+        `<rect x="${left}" y="${top}" width="${width}" height="${barHeight}" fill="${color}"/>` +
+        `<text x="${left + width + 4}" y="${top + barHeight - 1}" font-size="10" fill="${color}">${percent.toFixed(1)}%</text>`
       );
-    };
-    const label = `<text x="${left - 6}" y="${middle + 4}" text-anchor="end" fill="#444">${escapeText(row.title)}</text>`;
-    return `${label}${bar("ours", middle - barHeight)}${bar("etcd", middle + 1)}`;
+    });
+    return bars.join("");
   });
-  return frame(title, axisTitle, drawn.join(""));
 }
 
-function svgDocument(drawn: readonly string[], caption: string): string {
+export function svgDocument(drawn: readonly string[], caption: string): string {
   const rows = Math.ceil(drawn.length / columns);
   const width = panelWidth * Math.min(columns, drawn.length);
   const height = panelHeight * rows + 24;
@@ -127,7 +166,7 @@ function drawFailoverPanel(curves: readonly Curve[]): string {
     ...Array.from({ length: to - from + 1 }, (_, i) => verticalLine(x(from + i), inner.height, `${from + i}`)),
     ...[0, 0.5, 1].map((share) => horizontalLine(y(share * top), inner.width, `${share * top}`)),
   ];
-  return frame(curves[0]!.title, "time in seconds (x), puts per second (y)", `${grid.join("")}${lines(curves, x, y)}`);
+  return frame(curves[0]!.title, "time in seconds (x), puts per second (y)", grid, firstRuns(curves), line(x, y));
 }
 
 /** Draws a soak test's panel. The y-axis starts at zero, so that growth is shown in proportion. */
@@ -143,28 +182,21 @@ function drawSoakPanel(curves: readonly Curve[]): string {
     ...Array.from({ length: 7 }, (_, i) => verticalLine(x((i * to) / 6), inner.height, `${Math.round((i * to) / 6)}`)),
     ...[0, 0.5, 1].map((share) => horizontalLine(y(share * top), inner.width, `${share * top}`)),
   ];
-  return frame(curves[0]!.title, "minutes", `${grid.join("")}${lines(curves, x, y)}`);
+  return frame(curves[0]!.title, "minutes", grid, firstRuns(curves), line(x, y));
 }
 
-/** Draws each server's curve. `x` and `y` map values to coordinates. */
-function lines(curves: readonly Curve[], x: (value: number) => number, y: (value: number) => number): string {
-  const line = (name: keyof typeof colors): string => {
-    const points = curves.find(({ serverKind }) => serverKind === name)?.points ?? [];
-    if (points.length === 0) return "";
+type DrawSeries = (points: Points, color: string) => string;
+
+function line(x: Scale, y: Scale): DrawSeries {
+  return (points, color) => {
     const coordinates = points.map((point) => `${x(point[0]).toFixed(1)},${y(point[1]).toFixed(1)}`);
-    return `<polyline fill="none" stroke="${colors[name]}" stroke-width="2" points="${coordinates.join(" ")}"/>`;
+    return `<polyline fill="none" stroke="${color}" stroke-width="2" points="${coordinates.join(" ")}"/>`;
   };
-  return `${line("etcd")}${line("ours")}`;
 }
 
-/** Draws a line through each server's medians, and a vertical bar for the range of the runs at each point. */
-function mediansWithRanges(
-  curves: readonly Curve[],
-  x: (value: number) => number,
-  y: (value: number) => number,
-): string {
-  const draw = (serverKind: Curve["serverKind"]): string => {
-    const points = curves.filter((curve) => curve.serverKind === serverKind).flatMap((curve) => curve.points);
+/** Draws a line through the medians of the points with the same x, and a vertical bar for their range. */
+function mediansWithRanges(x: Scale, y: Scale): DrawSeries {
+  return (points, color) => {
     const steps = [...new Set(points.map(([at]) => at))]
       .sort((a, b) => a - b)
       .map((at) => ({ at, values: points.filter(([each]) => each === at).map(([, value]) => value) }));
@@ -173,15 +205,16 @@ function mediansWithRanges(
         `M${x(at).toFixed(1)} ${y(Math.min(...values)).toFixed(1)}V${y(Math.max(...values)).toFixed(1)}`,
     );
     const medians = steps.map(({ at, values }) => [at, median(values)] as const);
-    const line = lines([{ ...curves[0]!, serverKind, points: medians }], x, y);
-    return steps.length === 0 ? "" : `<path stroke="${colors[serverKind]}" d="${bars.join("")}"/>${line}`;
+    const dots = medians.map(
+      ([at, value]) => `<circle cx="${x(at).toFixed(1)}" cy="${y(value).toFixed(1)}" r="3" fill="${color}"/>`,
+    );
+    return `<path stroke="${color}" d="${bars.join("")}"/>${line(x, y)(medians, color)}${dots.join("")}`;
   };
-  return `${draw("etcd")}${draw("ours")}`;
 }
 
 /** Draws latency by the size of a load, labeling every `labelStep`th size. Both axes are logarithmic. */
-function drawLatencyPanel(curves: readonly Curve[], axisTitle: string, labelStep: number): string {
-  const points = curves.flatMap((curve) => curve.points);
+export function latencyPanel(title: string, series: readonly Series[], axisTitle: string, labelStep: number): string {
+  const points = series.flatMap((each) => each.points);
   // A short run may have no latency samples, so avoid the logarithm of 0.
   const height = (ms: number): number => Math.log10(Math.max(0.1, ms));
   const sizes = [...new Set(points.map(([size]) => size))].sort((a, b) => a - b);
@@ -197,46 +230,53 @@ function drawLatencyPanel(curves: readonly Curve[], axisTitle: string, labelStep
       horizontalLine(y(10 ** (low + i)), inner.width, powerOfMs(low + i)),
     ),
   ];
-  return frame(curves[0]!.title, axisTitle, `${grid.join("")}${mediansWithRanges(curves, x, y)}`);
+  return frame(title, axisTitle, grid, series, mediansWithRanges(x, y));
 }
 
-function drawPanel({ title, ours, etcd }: Panel): string {
-  // Extend the axis only to percentiles with about ten requests above them.
-  const decades = Math.max(2, Math.min(5, Math.log10(Math.min(ours.totalCount, etcd.totalCount) / 10)));
-  const x = (percentile: number): number => (-Math.log10(1 - percentile / 100) / decades) * inner.width;
-  const last = 100 * (1 - 10 ** -decades);
-  const values = [ours, etcd].flatMap((h) => [percentileMs(h, 0.1), percentileMs(h, last)]);
-  const low = Math.floor(Math.log10(Math.min(...values)));
-  const high = Math.ceil(Math.log10(Math.max(...values)));
-  const y = (ms: number): number => inner.height * (1 - (Math.log10(ms) - low) / (high - low));
-  const curve = (name: keyof typeof colors, histogram: Histogram): string => {
-    const points: string[] = [];
-    for (let step = 0; step <= decades * stepsPerDecade; step++) {
-      const percentile = 100 * (1 - 10 ** (-step / stepsPerDecade));
-      const ms = Math.max(10 ** low, percentileMs(histogram, percentile));
-      points.push(`${x(percentile).toFixed(1)},${y(ms).toFixed(1)}`);
-    }
-    return `<polyline fill="none" stroke="${colors[name]}" stroke-width="2" points="${points.join(" ")}"/>`;
-  };
+/** Returns latencies in ms by percentile, up to the percentile with about ten requests above it. */
+export function percentilePoints(histogram: Histogram): Points {
+  const decades = Math.max(2, Math.min(5, Math.log10(histogram.totalCount / 10)));
+  return Array.from({ length: Math.floor(decades * stepsPerDecade) + 1 }, (_, step) => {
+    const percentile = 100 * (1 - 10 ** (-step / stepsPerDecade));
+    return [percentile, percentileMs(histogram, Math.max(0.1, percentile))];
+  });
+}
+
+/** Draws series of `percentilePoints`. */
+export function percentilePanel(title: string, series: readonly Series[]): string {
+  const points = series.flatMap((each) => each.points);
+  const last = Math.max(...points.map(([percentile]) => percentile));
+  const heights = points.map(([, ms]) => Math.log10(ms));
+  const [low, high] = [Math.floor(Math.min(...heights)), Math.floor(Math.max(...heights)) + 1];
+  const x: Scale = (percentile) => (Math.log10(1 - percentile / 100) / Math.log10(1 - last / 100)) * inner.width;
+  const y: Scale = (ms) => inner.height * (1 - (Math.log10(ms) - low) / (high - low));
   const grid = [
     ...ticks.filter((tick) => tick <= last).map((tick) => verticalLine(x(tick), inner.height, `${tick}%`)),
     ...Array.from({ length: high - low + 1 }, (_, i) =>
       horizontalLine(y(10 ** (low + i)), inner.width, powerOfMs(low + i)),
     ),
   ];
-  return frame(title, "latency percentile", `${grid.join("")}${curve("etcd", etcd)}${curve("ours", ours)}`);
+  return frame(title, "latency percentile", grid, series, line(x, y));
 }
 
-/** Adds the title, legend and axis label to a panel's curves. */
-function frame(title: string, axisTitle: string, curves: string): string {
+/** Assembles a panel with its legend. The first series is drawn on top. */
+function frame(
+  title: string,
+  axisTitle: string,
+  grid: readonly string[],
+  series: readonly Series[],
+  draw: DrawSeries,
+): string {
   const axis =
     `<text x="${inner.width / 2}" y="${inner.height + 34}" text-anchor="middle" fill="#444">` +
     `${escapeText(axisTitle)}</text>`;
-  const etcd = curves.includes(colors.etcd) ? ` <tspan fill="${colors.etcd}">etcd</tspan>` : "";
-  const legend = `<text x="${inner.width}" y="-8" text-anchor="end"><tspan fill="${colors.ours}">etcd-ts</tspan>${etcd}</text>`;
+  const shown = series.map((each, i) => ({ ...each, color: colors[i]! })).filter(({ points }) => points.length > 0);
+  const names = shown.map(({ name, color }) => `<tspan fill="${color}">${escapeText(name)}</tspan>`);
+  const legend = `<text x="${inner.width}" y="-8" text-anchor="end">${names.join(" ")}</text>`;
+  const curves = shown.map(({ points, color }) => draw(points, color)).reverse();
   return (
     `<g transform="translate(${margin.left},${margin.top})"><text y="-8" font-weight="bold">${escapeText(title)}</text>` +
-    `${legend}${axis}${curves}</g>`
+    `${legend}${axis}${grid.join("")}${curves.join("")}</g>`
   );
 }
 
@@ -258,6 +298,6 @@ function horizontalLine(y: number, width: number, label: string): string {
   );
 }
 
-function escapeText(text: string): string {
-  return text.replace(/&/g, "&amp;").replace(/</g, "&lt;");
+export function escapeText(text: string): string {
+  return text.replace(/&/g, "&amp;").replace(/</g, "&lt;").replace(/"/g, "&quot;");
 }

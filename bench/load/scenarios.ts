@@ -44,7 +44,7 @@ export interface Scenario {
   readonly goals: Goals;
 }
 
-const scenario = (name: string, title: string, overrides: Partial<Scenario>): Scenario => ({
+export const scenario = (name: string, title: string, overrides: Partial<Scenario>): Scenario => ({
   name,
   title,
   generator: "load",
@@ -160,8 +160,10 @@ export interface Tools {
   readonly h2load: boolean;
   /** Directory for a run's temporary files. */
   readonly dir: string;
+  /** Whether a stall that outlasts the measurement is a result instead of an error. */
+  readonly toleratesStalls?: boolean;
   /** Load settings in addition to the scenario's. */
-  readonly settings?: Pick<LoadSettings, "prefix" | "whileFile">;
+  readonly settings?: Pick<LoadSettings, "prefix" | "whileFile" | "requestsMax">;
 }
 
 /** Runs a scenario and checks that the number of successful puts matches the increase in the store's revision. */
@@ -174,7 +176,8 @@ export async function measureChecked(
   if (each.generator === "none") return await measure(system, each, options, tools);
   const before = await system.revision();
   const result = await measure(system, each, options, tools);
-  if (result.completed === 0) throw new Error(`${system.name}, ${each.title}: no request succeeded`);
+  const succeeded = tools.toleratesStalls === true ? result.succeededMin : result.completed;
+  if (succeeded === 0) throw new Error(`${system.name}, ${each.title}: no request succeeded`);
   const [min, max] = each.call === "put" ? [result.succeededMin, result.succeededMax] : [0, 0];
   await system.checkPutCount(before, min, max);
   return result;

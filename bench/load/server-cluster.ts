@@ -14,6 +14,8 @@ interface ClusterSettings {
   readonly hasTls?: boolean;
   /** Round-trip time that is added between the members. */
   readonly peerRttMs?: number;
+  /** Called for each member before it starts, for example to mount its disk. */
+  readonly prepare?: (member: ClusterMember) => Promise<unknown>;
 }
 
 interface ClusterTls extends Certificates {
@@ -46,7 +48,7 @@ export class ServerCluster extends SystemUnderTest {
 
   static async start(
     implementation: Implementation,
-    { members, dir, flags = [], hasTls = false, peerRttMs = 0 }: ClusterSettings,
+    { members, dir, flags = [], hasTls = false, peerRttMs = 0, prepare }: ClusterSettings,
   ): Promise<ServerCluster> {
     const commands = Array.from({ length: members }, () => implementation.command);
     const tls = hasTls ? await prepareTls(dir, members) : null;
@@ -55,6 +57,7 @@ export class ServerCluster extends SystemUnderTest {
     try {
       cluster = await Cluster.start(commands, [...flags, ...(tls?.flags ?? [])], {
         parent: dir,
+        ...(prepare && { prepare }),
         ...(network !== null && { network }),
         peerScheme: hasTls ? "https" : "http",
         founderFlags: ({ clientPort }, i) =>

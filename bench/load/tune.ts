@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- --tune`: measures etcd-ts clusters over a grid of --heartbeat-interval, --election-timeout and
- * --snapshot-count. docs/tuning.md explains how to read the table.
+ * --snapshot-count. docs/internals/benchmarking.md explains how to read the table.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";

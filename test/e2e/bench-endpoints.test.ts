@@ -68,6 +68,47 @@ describe("an empty cluster", () => {
   });
 });
 
+describe("a cluster with a small quota", () => {
+  const largeValues = ["--value=200000", "--seconds=600", "--keys=100"];
+
+  beforeEach(async () => {
+    await cluster.stop();
+    cluster = await Cluster.start([ourCommand()], ["--quota-backend-bytes=30000000"]);
+    [member] = cluster.members as [ClusterMember];
+  });
+
+  test("is measured repeatedly with large values, without an alarm", async () => {
+    for (let run = 0; run < 2; run++) {
+      const { exited, output } = load("--only=put-1x1,put-100x10", ...largeValues);
+      assert.deepEqual(await exited, [0, null], output());
+      assert.match(output(), /failed requests\W+0\W.*to stay below the quota: put-1x1, put-100x10/s);
+    }
+    await put("mine");
+  });
+
+  test("causes an error if its data leaves no room for a measurement", async () => {
+    for (let i = 0; i < 18; i++) await member.put("mine", "a".repeat(1e6));
+    await until(async () => Number((await member.status())["dbSizeInUse"]) > 18e6, "the data is committed");
+    const { exited, output } = load("--yes", ...largeValues);
+    assert.deepEqual(await exited, [1, null], output());
+    assert.match(output(), /too close to its quota.*etcdctl compact/);
+    await readFirstRevision();
+  });
+});
+
+test("a run that cannot produce its report fails before the load", async () => {
+  for (const [option, message] of [
+    ["--only=follower-1x1", /none of the selected scenarios/],
+    [`--compare=${bench}`, /is not a page that --html has written/],
+    [`--html=${bench}/report.html`, /ENOTDIR/],
+  ] as const) {
+    const { exited, output } = load(option);
+    assert.deepEqual(await exited, [1, null], output());
+    assert.match(output(), message);
+  }
+  assert.equal(await member.put("mine", ""), "2");
+});
+
 describe("a running cluster", () => {
   beforeEach(() => put("mine"));
 

@@ -33,6 +33,7 @@ export const extensionMetrics: readonly string[] = [
   "etcd_disk_space_low",
   "etcd_network_peer_offline",
   "etcd_ts_build_info",
+  "etcd_ts_raft_settings_info",
   "etcd_ts_shared_lock_seconds_total",
 ];
 

@@ -100,6 +100,7 @@ export const extendedFiles: readonly string[] = [
     "bench-endpoints-secure",
     "bench-kubernetes",
     "bench-large-store",
+    "bench-report",
     "bench-scenarios",
     "bench-workloads",
     "hostile-clients",

@@ -135,11 +135,12 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   // tls: generating certificates.
   testing: { dirs: ["client/library", "platform/tls"] },
   "tools/cli": { dirs: [] },
+  "tools/tuning": { dirs: [], pure: true },
   "tools/kubernetes": { dirs: ["proto"] },
   "tools/bulk": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/kubernetes"] },
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.
-  "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/usage"] },
+  "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/tuning", "tools/usage"] },
   "tools/statefulset": { dirs: ["proto", "client", "tools/cli"] },
   "tools/console": {
     dirs: [
@@ -189,6 +190,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
     // server: it defines the contents of a member's data directory.
     dirs: [
       "tools/cli",
+      "tools/tuning",
       "proto",
       "platform/native",
       "storage/bolt",

@@ -1,4 +1,4 @@
-/** `npm run bench -- --large-store`: measures stores of gigabytes during maintenance (docs/load-testing.md). */
+/** `npm run bench -- --large-store`: measures stores of gigabytes during maintenance (docs/internals/benchmarking.md). */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { ourCommand } from "../../../test/support/index.js";

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Histogram } from "../metrics.js";
-import { isNearlyFull, type MemberReading } from "./monitor.js";
+import type { MemberReading } from "./monitor.js";
+import { roomOf } from "./space.js";
 import { budgetsOf, latencyBottleneck, throughputBottleneck } from "./diagnosis.js";
 
 /** Returns a histogram of `count` observations with the same duration. */
@@ -25,10 +26,12 @@ const reading = (host: string, overrides: Partial<MemberReading>): MemberReading
     isLeader: false,
     version: "3.7.4",
     dbBytes: 0,
+    usedBytes: 0,
     quotaBytes: 0,
   },
   seconds: 10,
   fsyncs: uniformHistogram(1000, 0.001),
+  walWrites: uniformHistogram(0, 0),
   commits: uniformHistogram(100, 0.01),
   roundTrips: uniformHistogram(3, 0.0005),
   cpuSeconds: 5,
@@ -52,14 +55,16 @@ test("evaluates each budget on the slowest member, and omits those without measu
 
 test("attributes the latency of a single put to a quorum's disks, the network or the CPU", () => {
   const members = [reading("a", {}), reading("b", {}), reading("c", { fsyncs: uniformHistogram(9, 1) })];
-  assert.deepEqual(latencyBottleneck(members, 1.75), { limit: "disk", parts: { disk: 1, network: 0.5, CPU: 0.25 } });
-  assert.equal(latencyBottleneck(members, 9).limit, "CPU");
-  const far = members.map((each) => ({ ...each, roundTrips: uniformHistogram(3, 0.02) }));
-  assert.equal(latencyBottleneck(far, 22).limit, "network");
+  assert.deepEqual(latencyBottleneck(members, { putMeanMs: 1.75, roundTripMs: 0.5 }), {
+    limit: "disk",
+    parts: { disk: 1, network: 0.5, CPU: 0.25 },
+  });
+  assert.equal(latencyBottleneck(members, { putMeanMs: 9, roundTripMs: 0.5 }).limit, "CPU");
+  assert.equal(latencyBottleneck(members, { putMeanMs: 22, roundTripMs: 20 }).limit, "network");
 });
 
 test("attributes the throughput limit to a busy resource, or else to the network or other processes", () => {
-  const calm = { generatorShare: 0.1, putMeanMs: 2 };
+  const calm = { generatorShare: 0.1, putMeanMs: 2, roundTripMs: 0.5 };
   const apart = ["a", "b", "c"].map((host) => reading(host, { cpuSeconds: 10 }));
   assert.equal(throughputBottleneck(apart, calm).limit, "network");
   assert.equal(throughputBottleneck(apart, { ...calm, generatorShare: 0.95 }).limit, "load generator");
@@ -69,7 +74,8 @@ test("attributes the throughput limit to a busy resource, or else to the network
   assert.equal(throughputBottleneck([reading("a", { fsyncs: uniformHistogram(1000, 0.009) })], calm).limit, "disk");
 });
 
-test("detects a database that is close to its quota", () => {
-  assert.equal(isNearlyFull({ dbBytes: 700, quotaBytes: 1000 }), true);
-  assert.equal(isNearlyFull({ dbBytes: 2 ** 30, quotaBytes: 0 }), false);
+test("free pages count as room for the load, unless the file is close to the quota", () => {
+  assert.equal(roomOf({ dbBytes: 700, usedBytes: 700, quotaBytes: 1000 }), 0);
+  assert.equal(roomOf({ dbBytes: 700, usedBytes: 100, quotaBytes: 1000 }), 500);
+  assert.equal(roomOf({ dbBytes: 950, usedBytes: 100, quotaBytes: 1000 }), 0);
 });

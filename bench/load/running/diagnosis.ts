@@ -1,8 +1,9 @@
 /**
  * Interprets the results for an existing cluster: which latency budgets its machines meet, and where the bottleneck is.
  */
-import { quantile, type Histogram } from "../metrics.js";
-import type { MemberReading } from "./monitor.js";
+import { syncBudgetMs } from "../../../src/tools/tuning/index.js";
+import { meanMs, quantile, type Histogram } from "../metrics.js";
+import { leaderChangesOf, type MemberReading } from "./monitor.js";
 
 export interface Budget {
   readonly what: string;
@@ -22,12 +23,12 @@ const worstMs = (readings: readonly MemberReading[], pick: (reading: MemberReadi
 export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number): Budget[] {
   const budget = (what: string, value: number, max: number, unit: Budget["unit"] = "ms"): Budget[] =>
     Number.isFinite(value) ? [{ what, value, max, unit, met: value <= max }] : [];
-  const changes = Math.max(0, ...readings.map(({ leaderChanges }) => leaderChanges));
+  const changes = leaderChangesOf(readings);
   return [
     ...budget(
       "WAL fsync, p99 of the slowest member",
       worstMs(readings, ({ fsyncs }) => fsyncs),
-      10,
+      syncBudgetMs.general,
     ),
     ...budget(
       "backend commit, p99 of the slowest member",
@@ -57,22 +58,17 @@ const largest = (parts: Diagnosis["parts"]): Diagnosis => {
   return { limit, parts };
 };
 
-const meanMs = ({ sum, count }: Histogram): number => (count === 0 ? 0 : (1000 * sum) / count);
-
 /**
  * Breaks down the latency of sequential puts, in ms. A put waits for one round trip and for a quorum's fsyncs; the rest
  * is CPU time. It uses the median member, because a quorum does not need the slowest ones.
  */
-export function latencyBottleneck(readings: readonly MemberReading[], putMeanMs: number): Diagnosis {
-  const middle = (pick: (reading: MemberReading) => Histogram): number => {
-    const sorted = readings.map((reading) => meanMs(pick(reading))).sort((a, b) => a - b);
-    return Math.min(putMeanMs, sorted[sorted.length >> 1]!);
-  };
-  const disk = middle(({ fsyncs }) => fsyncs);
-  const network = Math.min(
-    putMeanMs - disk,
-    middle(({ roundTrips }) => roundTrips),
-  );
+export function latencyBottleneck(
+  readings: readonly MemberReading[],
+  { putMeanMs, roundTripMs }: { readonly putMeanMs: number; readonly roundTripMs: number },
+): Diagnosis {
+  const syncsMs = readings.map(({ fsyncs, walWrites }) => meanMs(walWrites) + meanMs(fsyncs)).sort((a, b) => a - b);
+  const disk = Math.min(putMeanMs, syncsMs[syncsMs.length >> 1]!);
+  const network = Math.min(putMeanMs - disk, roundTripMs);
   return largest({ disk, network, CPU: putMeanMs - disk - network });
 }
 
@@ -88,7 +84,7 @@ const roundTripsMax = 5;
  */
 export function throughputBottleneck(
   readings: readonly MemberReading[],
-  { generatorShare, putMeanMs }: { readonly generatorShare: number; readonly putMeanMs: number },
+  { generatorShare, putMeanMs, roundTripMs }: Readonly<Record<"generatorShare" | "putMeanMs" | "roundTripMs", number>>,
 ): Diagnosis {
   const machines = new Map<string, number>();
   for (const { member, cpuSeconds, seconds, cores } of readings) {
@@ -97,7 +93,6 @@ export function throughputBottleneck(
   const disk = Math.max(...readings.map(({ fsyncs, seconds }) => fsyncs.sum / seconds));
   const found = largest({ CPU: Math.max(...machines.values()), disk, "load generator": generatorShare });
   if (found.parts[found.limit]! >= busyMin) return found;
-  const roundTripMs = Math.max(...readings.map(({ roundTrips }) => meanMs(roundTrips)));
   const isFar = roundTripMs * roundTripsMax >= putMeanMs;
   return { ...found, limit: isFar ? "network" : "other work on the members' machines" };
 }

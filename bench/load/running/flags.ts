@@ -24,12 +24,9 @@ export const connectionUsage = `  --cacert FILE, --cert FILE, --key FILE, --inse
   --auth-jwt-token TEXT, --dial-timeout 2s
                     connect to that cluster as etcdctl does; variables such as ETCDCTL_PASSWORD work too`;
 
-/** Extracts the flags from the parsed command line. Throws if one is given without --endpoints. */
-export function connectionFlagsOf(
-  values: Readonly<Partial<Record<FlagName | "endpoints", string | boolean>>>,
-): ConnectionFlags {
+/** Extracts the flags from the parsed command line. */
+export function connectionFlagsOf(values: Readonly<Partial<Record<FlagName, string | boolean>>>): ConnectionFlags {
   const given = (Object.keys(connectionOptions) as FlagName[]).filter((name) => values[name] !== undefined);
-  if (given.length > 0 && values.endpoints === undefined) throw new Error(`--${given[0]} requires --endpoints`);
   return Object.fromEntries(given.map((name) => [name, String(values[name])]));
 }
 

@@ -3,18 +3,24 @@
  * reports what its machines can sustain. All keys are written under a dedicated prefix and deleted at the end, even
  * after a failure or an interrupt.
  */
-import { mkdtempSync, rmSync } from "node:fs";
+import { appendFileSync, existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { BenchOptions } from "../options.js";
-import { clusterScenarios, measureChecked, type Scenario } from "../scenarios.js";
+import { table } from "../report.js";
+import { measureChecked, type Scenario } from "../scenarios.js";
 import { confirmLoad } from "./consent.js";
 import { resolveEndpoints } from "./endpoint.js";
 import { takeConnectionSettings } from "./flags.js";
+import { readRun, reportHtml } from "./html-report.js";
 import { Interruption } from "./interruption.js";
-import { isNearlyFull, runMonitored } from "./monitor.js";
-import { memberTable, reportRun, type ScenarioMeasurement } from "./report.js";
+import { runMonitored, type ScenarioMeasurement } from "./monitor.js";
+import { isOutOfReach, saturation, selectScenarios } from "./plan.js";
+import { memberRows, reportJson, reportText } from "./report.js";
+import { summarizeRun, type Run } from "./run.js";
 import { ownKeys, prefix, RunningCluster } from "./running-cluster.js";
+import { Space, spaceAdvice } from "./space.js";
+import { surveyCluster } from "./survey.js";
 
 /**
  * Loads the cluster and prints the results. Returns false if the user declined. `loadGenerator` returns the path of
@@ -36,40 +42,45 @@ async function benchCluster(
   options: BenchOptions,
   loadGenerator: () => string,
 ): Promise<boolean> {
-  console.log(`${memberTable(cluster.members)}\n`);
-  const chosen = selectScenarios(cluster, options.only);
+  const earlier = options.compare === undefined ? undefined : readRun(options.compare);
+  if (options.html !== undefined) checkWritable(options.html);
+  console.log(`${table(memberRows(cluster.members))}\n`);
+  const chosen = selectScenarios(cluster, options);
   await cluster.checkPermission();
   const otherKeys = await cluster.countOtherKeys();
   cluster.isOnlyWriter = otherKeys === 0;
   if (!(await confirmLoad(otherKeys, options.yes))) return false;
   const load = loadGenerator();
+  const survey = await surveyCluster(cluster);
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bench-"));
   const interruption = new Interruption(join(dir, "load"));
   const measured: ScenarioMeasurement[] = [];
   let mayCompact = false;
   try {
-    for await (const each of measureAll(cluster, chosen, { options, load, dir, interruption })) measured.push(each);
+    await measureAll(cluster, chosen, { options, load, dir, interruption, measured });
     // Only a complete run has checked that no other client wrote during the load.
     mayCompact = cluster.isOnlyWriter && interruption.signal === null;
   } finally {
     await clean(cluster, options, mayCompact);
-    if (measured.length > 0) reportRun(cluster, measured);
     rmSync(dir, { recursive: true, force: true });
+    if (measured.length > 0) report(summarizeRun(cluster.members, survey, measured, options), earlier, options);
     interruption.end();
   }
   return true;
 }
 
-/** Returns the selected scenarios whose destination is among the endpoints. */
-function selectScenarios(cluster: RunningCluster, only: readonly string[]): Scenario[] {
-  const names = clusterScenarios.map(({ name }) => name);
-  for (const name of only)
-    if (!names.includes(name)) throw new Error(`--only: unknown name ${name}; expected one of ${names.join(", ")}`);
-  const chosen = clusterScenarios.filter(({ name }) => only.length === 0 || only.includes(name));
-  for (const { title, destination } of chosen) {
-    if (!cluster.has(destination)) console.log(`skipped because no endpoint is a ${destination}: ${title}`);
-  }
-  return chosen.filter(({ destination }) => cluster.has(destination));
+/** Throws now what would otherwise be thrown after the load. An existing file keeps its contents. */
+function checkWritable(path: string): void {
+  const isNew = !existsSync(path);
+  appendFileSync(path, "");
+  if (isNew) rmSync(path);
+}
+
+function report(run: Run, earlier: Run | undefined, { html }: BenchOptions): void {
+  console.log(reportText(run, earlier));
+  // On a terminal, this line would push the report off the screen.
+  if (!process.stdout.isTTY) console.log(`\n${reportJson(run)}`);
+  if (html !== undefined) writeFileSync(html, reportHtml(run, earlier));
 }
 
 interface RunContext {
@@ -77,30 +88,47 @@ interface RunContext {
   readonly load: string;
   readonly dir: string;
   readonly interruption: Interruption;
+  /** Receives each result, so that those before a failure are reported too. */
+  readonly measured: ScenarioMeasurement[];
 }
 
 /** Runs the scenarios in order. Stops early on an interrupt or if the database is nearly full. */
-async function* measureAll(
+async function measureAll(
   cluster: RunningCluster,
   chosen: readonly Scenario[],
-  { options, load, dir, interruption }: RunContext,
-): AsyncGenerator<ScenarioMeasurement> {
+  { options, load, dir, interruption, measured }: RunContext,
+): Promise<void> {
   const { whileFile } = interruption;
-  const tools = { load, h2load: false, dir, settings: { prefix, whileFile } };
+  const space = new Space(cluster, options);
   try {
-    await cluster.put(`${prefix}000000000000`, new Uint8Array(options.valueBytes).fill(97));
     for (const scenario of chosen) {
-      if (cluster.members.some(isNearlyFull)) {
-        console.log("The database has reached 60 % of its quota; stopping the load.");
+      if (isOutOfReach(scenario, measured)) continue;
+      const putsMax = await space.reserve();
+      if (putsMax === 0) {
+        const problem = `the database is too close to its quota to run ${scenario.name}; ${spaceAdvice}`;
+        if (measured.length === 0 || chosen.indexOf(saturation) >= measured.length) throw new Error(problem);
+        console.error(`bench: ${problem}`);
         break;
       }
       console.error(`bench: ${scenario.title}`);
-      const { result, readings } = await runMonitored(cluster, whileFile, () =>
-        measureChecked(cluster, scenario, options, tools),
-      );
+      await cluster.putFirstKey(options.valueBytes);
+      const isPut = scenario.call === "put";
+      const tools = {
+        load,
+        h2load: false,
+        toleratesStalls: scenario !== saturation,
+        dir,
+        settings: { prefix, whileFile, ...(isPut && { requestsMax: putsMax }) },
+      };
+      const { result, readings } = await runMonitored(cluster, whileFile, () => {
+        if (interruption.signal !== null) throw new Error("interrupted");
+        return measureChecked(cluster, scenario, options, tools);
+      });
       if (interruption.signal !== null) break;
-      yield { scenario, result, readings };
+      if (isPut) space.recordPuts(result.succeededMax);
+      measured.push({ scenario, result, readings, isShortened: isPut && result.succeededMax >= putsMax });
     }
+    if (measured.every(({ result }) => result.completed === 0)) throw new Error("no request succeeded in time");
     if (interruption.signal === null && cluster.isOnlyWriter) await cluster.check();
   } catch (error) {
     // The load generator receives the signal too and exits, so an error is expected after an interrupt.

@@ -13,6 +13,8 @@ const callTimeoutMs = 60_000;
 const loginTimeoutMs = 10_000;
 /** Short, so that a slow check does not delay the replacement of a token that is about to expire. */
 const tokenCheckTimeoutMs = 500;
+/** The quota to assume for a member that has none. It is the default of --quota-backend-bytes. */
+const quotaBytesDefault = 2 ** 31;
 
 export class MemberClient implements TokenIssuer {
   readonly endpoint: Endpoint;
@@ -22,6 +24,7 @@ export class MemberClient implements TokenIssuer {
   readonly #client: EtcdClient;
   /** A client without credentials of its own, so that it can present any token or none. */
   readonly #anonymous: EtcdClient;
+  #quotaBytes: number | undefined;
 
   constructor(endpoint: Endpoint, settings: ConnectionSettings) {
     const { host, port, isSecure, serverName } = endpoint;
@@ -92,6 +95,12 @@ export class MemberClient implements TokenIssuer {
     if (Number.isNaN(metrics.value(`${walFsync}_count`)))
       throw new Error(`${this.endpoint.name} does not serve /metrics`);
     return metrics;
+  }
+
+  /** Reads the quota from the metrics, because the status of etcd 3.5 lacks it. */
+  async quotaBytes(): Promise<number> {
+    this.#quotaBytes ??= (await this.readMetrics()).value("etcd_server_quota_backend_bytes");
+    return this.#quotaBytes > 0 ? this.#quotaBytes : quotaBytesDefault;
   }
 
   close(): void {

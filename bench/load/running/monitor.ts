@@ -4,14 +4,18 @@
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import { histogramDelta, walFsync, type Histogram, type Metrics } from "../metrics.js";
+import type { LoadResult } from "../generators.js";
+import { histogramDelta, peerRoundTrips, walFsync, type Histogram, type Metrics } from "../metrics.js";
+import type { Scenario } from "../scenarios.js";
 import type { RunningCluster, RunningMember } from "./running-cluster.js";
+import { roomOf } from "./space.js";
 
 /** One member's metrics over the duration of a scenario. */
 export interface MemberReading {
   readonly member: RunningMember;
   readonly seconds: number;
   readonly fsyncs: Histogram;
+  readonly walWrites: Histogram;
   readonly commits: Histogram;
   /** Covers the member's whole lifetime, because members measure round trips only occasionally. */
   readonly roundTrips: Histogram;
@@ -21,19 +25,27 @@ export interface MemberReading {
   readonly leaderChanges: number;
 }
 
+export interface ScenarioMeasurement {
+  readonly scenario: Scenario;
+  readonly result: LoadResult;
+  readonly readings: readonly MemberReading[];
+  /** Whether the scenario used up its share of the quota. */
+  readonly isShortened: boolean;
+}
+
+const walWrites = "etcd_disk_wal_write_duration_seconds";
 const commits = "etcd_disk_backend_commit_duration_seconds";
-const roundTrips = "etcd_network_peer_round_trip_time_seconds";
 const leaderChanges = "etcd_server_leader_changes_seen_total";
 const processCpu = "process_cpu_seconds_total";
 
 const pollMs = 250;
-/** Maximum fraction of the quota to use. Beyond it, the cluster would soon reject its other clients' writes. */
-const quotaShareMax = 0.6;
-/** etcd's quota when --quota-backend-bytes is 0. */
-const quotaDefault = 2 * 2 ** 30;
 
-export const isNearlyFull = ({ dbBytes, quotaBytes }: Pick<RunningMember, "dbBytes" | "quotaBytes">): boolean =>
-  dbBytes > quotaShareMax * (quotaBytes || quotaDefault);
+/** Returns the highest number of leader changes that one member has seen in all of its readings. */
+export function leaderChangesOf(readings: readonly MemberReading[]): number {
+  const totals = new Map<string, number>();
+  for (const each of readings) totals.set(each.member.id, (totals.get(each.member.id) ?? 0) + each.leaderChanges);
+  return Math.max(0, ...totals.values());
+}
 
 function readingOf(member: RunningMember, seconds: number, before: Metrics, after: Metrics): MemberReading {
   const increase = (name: string): number => after.value(name) - before.value(name);
@@ -42,8 +54,9 @@ function readingOf(member: RunningMember, seconds: number, before: Metrics, afte
     member,
     seconds,
     fsyncs: during(walFsync),
+    walWrites: during(walWrites),
     commits: during(commits),
-    roundTrips: after.histogram(roundTrips),
+    roundTrips: after.histogram(peerRoundTrips),
     cpuSeconds: increase(processCpu),
     cores: after.value("go_sched_gomaxprocs_threads") || cpus().length,
     leaderChanges: increase(leaderChanges),
@@ -63,7 +76,7 @@ export async function runMonitored<T>(
   const timer = setInterval(() => {
     polling = cluster.refresh().then(
       () => {
-        if (cluster.members.some(isNearlyFull)) rmSync(whileFile, { force: true });
+        if (cluster.members.some((member) => roomOf(member) === 0)) rmSync(whileFile, { force: true });
       },
       // Ignore polling errors. An unresponsive member shows up in the load's own results.
       () => {},

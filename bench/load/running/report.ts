@@ -1,101 +1,154 @@
-/** Prints the results for an existing cluster, as text and as one JSON line. */
-import type { LoadResult } from "../generators.js";
-import { quantile } from "../metrics.js";
-import { formatNumber, table } from "../report.js";
-import type { Scenario } from "../scenarios.js";
-import { latencyOf } from "../statistics.js";
-import type { MemberReading } from "./monitor.js";
-import type { RunningCluster, RunningMember } from "./running-cluster.js";
-import { budgetsOf, latencyBottleneck, throughputBottleneck, type Budget, type Diagnosis } from "./diagnosis.js";
+/** The tables and sentences of the report on an existing cluster, and its form as text. */
+import { syncBudgetMs, timeText } from "../../../src/tools/tuning/index.js";
+import { formatNumber, table, type Rows } from "../report.js";
+import type { Diagnosis } from "./diagnosis.js";
+import type { Run } from "./run.js";
+import type { RunningMember } from "./running-cluster.js";
+import type { Tuning } from "./tuning.js";
 
-export interface ScenarioMeasurement {
-  readonly scenario: Scenario;
-  readonly result: LoadResult;
-  readonly readings: readonly MemberReading[];
-}
+/** The NVMe budget is for the p99, so this percentage of the syncs may exceed it. */
+export const slowSyncPercentMax = 1;
 
-export function memberTable(members: readonly RunningMember[]): string {
+export function memberRows(members: readonly RunningMember[]): Rows {
   const row = ({ name, version, isLeader, dbBytes }: RunningMember): string[] => [
     name,
     version,
     isLeader ? "leader" : "follower",
     formatNumber(dbBytes / 2 ** 20, 0),
   ];
-  return table([["member", "version", "role", "database, MiB"], ...members.map(row)]);
+  return [["member", "version", "role", "database, MiB"], ...members.map(row)];
 }
 
-function resultTable(measured: readonly ScenarioMeasurement[]): string {
+export function scenarioRows({ scenarios }: Run): Rows {
   const head = ["scenario", "req/s", "mean ms", "p50 ms", "p99 ms", "failed", "fsync p99 ms", "cores per member"];
-  const row = ({ scenario, result, readings }: ScenarioMeasurement): string[] => {
-    const { mean, p50, p99 } = latencyOf(result.latency!);
-    const fsyncs = readings.map((reading) => quantile(reading.fsyncs, 0.99) * 1000);
-    return [
-      scenario.title,
-      formatNumber(result.requestsPerSecond, 0),
-      ...[mean, p50, p99].map((ms) => formatNumber(ms, 2)),
-      String(result.failed),
-      formatNumber(Math.max(...fsyncs.filter(Number.isFinite)), 1),
-      readings.map(({ cpuSeconds, seconds }) => (cpuSeconds / seconds).toFixed(2)).join(" "),
-    ];
-  };
-  return table([head, ...measured.map(row)]);
+  const rows = scenarios.map(({ title, requestsPerSecond, latency, failed, members }) => [
+    title,
+    formatNumber(requestsPerSecond, 0),
+    ...[latency.mean, latency.p50, latency.p99].map((ms) => formatNumber(ms, 2)),
+    String(failed),
+    formatNumber(Math.max(...members.map(({ fsyncP99Ms }) => fsyncP99Ms).filter(Number.isFinite)), 1),
+    members.map(({ cpuCores }) => formatNumber(cpuCores, 2)).join(" "),
+  ]);
+  return [head, ...rows];
 }
 
-function budgetTable(budgets: readonly Budget[]): string {
-  const row = ({ what, value, max, unit, met }: Budget): string[] => [
+export function syncRows({ syncs }: Run): Rows {
+  const rows = syncs.map(({ name, count, meanMs, maxMs, percentOverBudget }) => {
+    const verdict = percentOverBudget <= slowSyncPercentMax ? "met" : "not met";
+    const cells = [
+      formatNumber(meanMs, 2),
+      `≤ ${formatNumber(maxMs, 0)}`,
+      `${formatNumber(percentOverBudget, 1)} %`,
+      verdict,
+    ];
+    return [name, formatNumber(count, 0), ...cells.map((cell) => (count > 0 ? cell : "–"))];
+  });
+  return [["member", "WAL syncs", "mean ms", "slowest ms", `over ${syncBudgetMs.nvme} ms`, "NVMe budget"], ...rows];
+}
+
+export function budgetRows({ budgets }: Run): Rows {
+  const rows = budgets.map(({ what, value, max, unit, met }) => [
     what,
     `${formatNumber(value, unit === "" ? 0 : 1)} ${unit}`.trim(),
     `${max} ${unit}`.trim(),
     met ? "met" : "not met",
+  ]);
+  return [["budget", "measured", "limit", "status"], ...rows];
+}
+
+/** Compares the scenarios that both runs have. */
+export function comparisonRows(run: Run, earlier: Run): Rows {
+  const cells = (now: number, before: number, digits: number): string[] => [
+    formatNumber(now, digits),
+    formatNumber(before, digits),
+    `${formatNumber(now / before, 2)} ×`,
   ];
-  return table([["budget", "measured", "limit", "status"], ...budgets.map(row)]);
-}
-
-const partsText = ({ parts }: Diagnosis, format: (value: number) => string): string =>
-  Object.entries(parts)
-    .map(([name, value]) => `${name} ${format(value)}`)
-    .join(", ");
-
-export function reportRun(cluster: RunningCluster, measured: readonly ScenarioMeasurement[]): void {
-  const measurementOf = (name: string): ScenarioMeasurement | undefined =>
-    measured.find(({ scenario }) => scenario.name === name);
-  console.log(`${resultTable(measured)}\n`);
-  const offered = measurementOf("put-2k")?.result.latency;
-  const budgets = budgetsOf(
-    measured.flatMap(({ readings }) => readings),
-    offered ? latencyOf(offered).p99 : Number.NaN,
+  const rows = run.scenarios.flatMap((now) =>
+    earlier.scenarios
+      .filter(({ name }) => name === now.name)
+      .map((before) => [
+        now.title,
+        ...cells(now.requestsPerSecond, before.requestsPerSecond, 0),
+        ...cells(now.latency.p99, before.latency.p99, 2),
+      ]),
   );
-  const failed = measured.reduce((sum, { result }) => sum + result.failed, 0);
-  budgets.push({ what: "failed requests", value: failed, max: 0, unit: "", met: failed === 0 });
-  console.log(`${budgetTable(budgets)}\n`);
-  const single = measurementOf("put-1x1");
-  const latency = single && latencyBottleneck(single.readings, latencyOf(single.result.latency!).mean);
-  if (latency) {
-    const parts = partsText(latency, (ms) => `${ms.toFixed(2)} ms`);
-    console.log(`The latency of a single put is dominated by the ${latency.limit}: ${parts}.`);
-  }
-  const many = measurementOf("put-100x10");
-  const rate =
-    many &&
-    throughputBottleneck(many.readings, {
-      generatorShare: (many.result.generatorCpuUs * many.result.requestsPerSecond) / 1e6,
-      putMeanMs: latencyOf(many.result.latency!).mean,
-    });
-  if (rate) {
-    const parts = partsText(rate, (share) => `${(100 * share).toFixed(0)} % busy`);
-    console.log(`Put throughput is limited by the ${rate.limit}: ${parts}.`);
-  }
-  const scenarios = measured.map(({ scenario, result, readings }) => ({
-    name: scenario.name,
-    requestsPerSecond: result.requestsPerSecond,
-    failed: result.failed,
-    latency: latencyOf(result.latency!),
-    members: readings.map(({ member, cpuSeconds, seconds, fsyncs }) => ({
-      name: member.name,
-      cpuCores: cpuSeconds / seconds,
-      fsyncP99Ms: quantile(fsyncs, 0.99) * 1000,
-    })),
-  }));
-  const { members } = cluster;
-  console.log(`\n${JSON.stringify({ bench: "endpoints", members, scenarios, budgets, latency, rate })}`);
+  return [["scenario", "req/s", "earlier", "ratio", "p99 ms", "earlier", "ratio"], ...rows];
 }
+
+const partsText = ({ limit, parts }: Diagnosis, format: (value: number) => string): string =>
+  `${limit}: ${Object.entries(parts)
+    .map(([name, value]) => `${name} ${format(value)}`)
+    .join(", ")}`;
+
+export function findingsOf({ latency, rate, scenarios, valueBytes }: Run, earlier?: Run): string[] {
+  const shortened = scenarios.filter(({ isShortened }) => isShortened).map(({ name }) => name);
+  return [
+    latency && `The latency of a single put is dominated by the ${partsText(latency, (ms) => `${ms.toFixed(2)} ms`)}.`,
+    rate && `Put throughput is limited by the ${partsText(rate, (share) => `${(100 * share).toFixed(0)} % busy`)}.`,
+    shortened.length > 0 && `These scenarios ended early, to stay below the quota: ${shortened.join(", ")}.`,
+    earlier &&
+      earlier.valueBytes !== valueBytes &&
+      `The earlier run had values of ${earlier.valueBytes} bytes, not ${valueBytes}.`,
+  ].filter((sentence) => typeof sentence === "string");
+}
+
+export function evidenceRows({ evidence }: Tuning): Rows {
+  return [
+    ["measured for tuning", "value"],
+    ["time at full load", timeText(1000 * evidence.saturatedSeconds)],
+    ["writes per second at full load", formatNumber(evidence.writesPerSecond, 0)],
+    ["longest round trip between voters", evidence.voters === 1 ? "–" : timeText(evidence.roundTripMs)],
+    ["WAL sync at full load, p99", timeText(evidence.syncMsP99)],
+    ["slowest WAL sync", `≤ ${timeText(evidence.syncMsMax)}`],
+    ["longest pause in writes", timeText(evidence.pauseMsMax)],
+    ["leader changes", String(evidence.leaderChanges)],
+  ];
+}
+
+/** Returns each recommended flag, with the member's current value if that is known, and its explanation. */
+export function recommendationsOf({ settings, evidence }: Tuning): { title: string; paragraphs: string[] }[] {
+  const current = new Map(Object.entries(evidence.settings ?? {}));
+  return Object.entries(settings).map(([flag, { value, reason, effect }]) => {
+    const change = current.get(flag) === value ? " (unchanged)" : ` (now ${current.get(flag)})`;
+    return { title: `--${flag}=${value}${current.has(flag) ? change : ""}`, paragraphs: [reason, effect] };
+  });
+}
+
+/** Returns the recommended values as the lines of an environment file. */
+export const environmentText = ({ settings }: Tuning): string =>
+  Object.entries(settings)
+    .map(([flag, { value }]) => `ETCD_${flag.toUpperCase().replaceAll("-", "_")}=${value}`)
+    .join("\n");
+
+function tuningBlocks(tuning: Tuning): string[] {
+  const wrap = (text: string): string[] => text.match(/\S.{0,99}(?= |$)/g)!.map((line) => `      ${line}`);
+  const lines = recommendationsOf(tuning).flatMap(({ title, paragraphs }) => [
+    `  ${title}`,
+    ...paragraphs.flatMap(wrap),
+  ]);
+  return [
+    table(evidenceRows(tuning)),
+    ["Recommended settings:", ...lines].join("\n"),
+    tuning.notes.join("\n"),
+    environmentText(tuning),
+  ];
+}
+
+export function reportText(run: Run, earlier?: Run): string {
+  const tables = [
+    scenarioRows(run),
+    ...(earlier ? [comparisonRows(run, earlier)] : []),
+    syncRows(run),
+    budgetRows(run),
+  ];
+  const blocks = [
+    ...tables.map(table),
+    findingsOf(run, earlier).join("\n"),
+    ...(run.tuning ? tuningBlocks(run.tuning) : []),
+  ];
+  return blocks.filter((block) => block !== "").join("\n\n");
+}
+
+/** Returns the run as one line, without the points of its charts. */
+export const reportJson = (run: Run): string =>
+  JSON.stringify(run, (name, value: unknown) => (name === "percentiles" ? undefined : value));

@@ -1,6 +1,6 @@
 /** An existing etcd-ts or etcd cluster, accessed through its endpoints. */
 import { setTimeout as delay } from "node:timers/promises";
-import { ErrPermissionDenied } from "../../../src/proto/errors/index.js";
+import { ErrCompacted, ErrPermissionDenied } from "../../../src/proto/errors/index.js";
 import type { ConnectionSettings } from "../../../src/tools/etcdctl/index.js";
 import { base64, type JsonObject } from "../../../test/support/index.js";
 import type { Metrics } from "../metrics.js";
@@ -19,7 +19,8 @@ export interface RunningMember extends Endpoint {
   readonly isLeader: boolean;
   readonly version: string;
   readonly dbBytes: number;
-  /** The database's quota, or 0 if the server does not report it. */
+  /** The size of the database without its free pages. */
+  readonly usedBytes: number;
   readonly quotaBytes: number;
 }
 
@@ -30,6 +31,8 @@ const retryMs = 500;
 const shortTimeoutMs = 10_000;
 /** Maximum time to retry a request: enough for a cluster that has lost its leader to elect a new one. */
 const retryMsMax = 30_000;
+const compactionTimeoutMs = 600_000;
+const roundTripSamples = 7;
 
 export class RunningCluster extends SystemUnderTest {
   readonly name = "the cluster";
@@ -88,6 +91,25 @@ export class RunningCluster extends SystemUnderTest {
   override async revision(): Promise<number> {
     const { header } = await this.call("KV/Range", { key: base64(prefix) });
     return Number((header as JsonObject)["revision"]);
+  }
+
+  /** Writes the key that the gets read. */
+  putFirstKey(valueBytes: number): Promise<void> {
+    return this.put(keyOf(0), new Uint8Array(valueBytes).fill(97));
+  }
+
+  /** Returns how much longer a linearizable read takes than a serializable one, which needs no other member. */
+  async measureReadIndexMs(member: RunningMember): Promise<number> {
+    const fastestMs = async (serializable: boolean): Promise<number> => {
+      let fastest = Infinity;
+      for (let i = 0; i < roundTripSamples; i++) {
+        const startMs = performance.now();
+        await this.#clientOf(member).call("KV/Range", { key: base64(prefix), serializable });
+        fastest = Math.min(fastest, performance.now() - startMs);
+      }
+      return fastest;
+    };
+    return Math.max(0, (await fastestMs(false)) - (await fastestMs(true)));
   }
 
   /** Returns the metrics of each of `members`. */
@@ -165,19 +187,23 @@ export class RunningCluster extends SystemUnderTest {
   }
 
   /** Discards the history, unless the cluster holds other keys, whose users may need it. Returns whether it did. */
-  async compactIfEmpty(): Promise<boolean> {
+  async compactIfEmpty({ physical = false } = {}): Promise<boolean> {
     // Read first, so that a key that is written after the count is not affected.
     const revision = String(await this.revision());
     if ((await this.countOtherKeys()) !== 0) return false;
-    const compacted = await ifPermitted(this.call("KV/Compact", { revision }));
+    const client = this.#clientOf(this.#preferredMember);
+    const compaction = client.call("KV/Compact", { revision, physical }, compactionTimeoutMs).catch((error: Error) => {
+      if (!(error.cause instanceof ErrCompacted)) throw error;
+    });
+    const compacted = await ifPermitted(compaction);
     if (compacted === null) console.error("bench: skipped the compaction, which requires the root role");
     return compacted !== null;
   }
 
   /** Deletes the benchmark's keys: those numbered below `keys` in batches, then any from earlier runs. */
   async clean(keys: number): Promise<void> {
-    const key = (number: number): string => `${prefix}${String(number).padStart(12, "0")}`;
-    for (let from = 0; from < keys; from += deleteBatchKeys) await this.#delete(key(from), key(from + deleteBatchKeys));
+    for (let from = 0; from < keys; from += deleteBatchKeys)
+      await this.#delete(keyOf(from), keyOf(from + deleteBatchKeys));
     await this.#delete(...ownKeys);
   }
 
@@ -193,6 +219,8 @@ export class RunningCluster extends SystemUnderTest {
   async stop(): Promise<void> {}
   async discard(): Promise<void> {}
 }
+
+const keyOf = (number: number): string => `${prefix}${String(number).padStart(12, "0")}`;
 
 const endOf = (start: string): string =>
   `${start.slice(0, -1)}${String.fromCharCode(start.charCodeAt(start.length - 1) + 1)}`;
@@ -241,7 +269,8 @@ async function readStatus(client: MemberClient): Promise<{ member: RunningMember
     isLeader: response["leader"] === id,
     version: String(response["version"]),
     dbBytes: number("dbSize"),
-    quotaBytes: number("dbSizeQuota"),
+    usedBytes: number("dbSizeInUse") || number("dbSize"),
+    quotaBytes: await client.quotaBytes(),
   };
   return { member, clusterId: String(header["cluster_id"]) };
 }

@@ -62,7 +62,7 @@ export class WorkloadContext<S extends SystemUnderTest = Server> {
   readonly #dir: string;
   readonly #curves: Curve[];
 
-  private constructor(server: S, { program, dir, seed, scale, curves }: WorkloadContextOptions) {
+  constructor(server: S, { program, dir, seed, scale, curves }: WorkloadContextOptions) {
     this.server = server;
     this.#program = program;
     this.#dir = dir;

@@ -3,8 +3,9 @@
 use crate::grpc_status::read_status;
 use crate::http2::Http2Connection;
 use crate::request::{HeaderEncoder, Requests, grpc_frame};
+use crate::upload::{FRAME_BYTES_MAX, Upload};
 use etcd_core::edge::frame::flag::{END_HEADERS, END_STREAM};
-use etcd_core::edge::frame::{Header, kind};
+use etcd_core::edge::frame::{HEADER_BYTES, Header, kind};
 use etcd_core::edge::grpc::PREFIX_BYTES;
 use etcd_core::edge::hpack::Decoder;
 use std::collections::VecDeque;
@@ -38,6 +39,8 @@ pub struct Connection {
     blocks: HeaderEncoder,
     /// The token generation of the last request that `send` queued.
     token_generation: Option<u32>,
+    /// The large request that is being sent. Further requests wait for it.
+    upload: Option<Upload>,
     calls: Calls,
 }
 
@@ -65,6 +68,7 @@ impl Connection {
             wire: Http2Connection::open(address, RECEIVE_WINDOW),
             blocks: HeaderEncoder::new(&address.to_string()),
             token_generation: None,
+            upload: None,
             calls: Calls {
                 next_stream: 1,
                 pending: VecDeque::new(),
@@ -89,13 +93,31 @@ impl Connection {
 
     /// Queues a request. Returns false if flow control does not allow it yet.
     pub fn send(&mut self, requests: &Requests, key: u64, begin: u64) -> bool {
-        let Some(stream) = self.open_stream(requests.data_bytes(), key, begin) else {
+        if self.upload.is_some() {
+            return false;
+        }
+        let bytes = requests.data_bytes();
+        let is_large = bytes > FRAME_BYTES_MAX;
+        let Some(stream) = self.open_stream(if is_large { 0 } else { bytes }, key, begin) else {
             return false;
         };
         let generation = Some(requests.token_generation);
         let is_first = std::mem::replace(&mut self.token_generation, generation) != generation;
         requests.write(&mut self.wire.out, stream, key, is_first);
+        if is_large {
+            // Take back the template's single DATA frame.
+            let out = &mut self.wire.out;
+            self.upload = Some(Upload::new(stream, out.split_off(out.len() - bytes)));
+            out.truncate(out.len() - HEADER_BYTES);
+            self.continue_upload();
+        }
         true
+    }
+
+    fn continue_upload(&mut self) {
+        // A server can reject a request before it has received all of it.
+        self.upload
+            .take_if(|upload| !self.calls.is_open(upload.stream) || upload.send(&mut self.wire));
     }
 
     /// Like `send`, for an arbitrary method and message. Do not mix it with `send` on one connection, because they keep
@@ -138,12 +160,16 @@ impl Connection {
     pub fn receive(&mut self, ended: &mut Vec<Completion>) {
         let calls = &mut self.calls;
         self.wire.receive(&mut |header, payload| {
+            if let Some(upload) = &mut self.upload {
+                upload.handle_frame(header, payload);
+            }
             if let Some(code) = calls.handle_frame(header, payload)
                 && calls.is_open(header.stream)
             {
                 ended.push(calls.complete(header.stream, code));
             }
         });
+        self.continue_upload();
     }
 }
 
@@ -168,7 +194,6 @@ impl Calls {
                 ends.then(|| code.unwrap_or(NO_STATUS))
             }
             kind::RST_STREAM => Some(RESET),
-            // Stream window updates are irrelevant, because a request is a single frame.
             _ => None,
         }
     }

@@ -24,6 +24,7 @@
 //! - `rate=0` selects the closed loop, in which every connection keeps `streams` requests in flight.
 //! - `poisson=1` gives the open loop Poisson arrivals instead of evenly spaced ones.
 //! - `total` ends the run after that many requests, all of which are measured.
+//! - `requests-max` ends the run early after that many requests, of which the warm-up gets at most a quarter.
 //! - `while` ends the measurement as soon as that file is removed, or after `measure-ms` at the latest.
 //! - `pid` is the server process. Its CPU time is sampled at the start and end of the measurement.
 //! - For unary calls, `address` may list several members, across which the connections are spread, and `pid` several
@@ -67,6 +68,7 @@ mod run;
 mod streams;
 mod token;
 mod transport;
+mod upload;
 mod wait;
 mod watch;
 
@@ -164,6 +166,7 @@ fn unary(arguments: &Arguments, addresses: Vec<SocketAddr>) {
         seed: arguments.number("seed", 1),
         pids: arguments.pids(),
         total: arguments.number("total", 0),
+        requests_max: arguments.number("requests-max", u64::MAX),
         while_file: arguments.0.get("while").map(PathBuf::from),
         keeps_timeline: arguments.0.contains_key("timeline"),
     };
@@ -277,12 +280,13 @@ fn json(outcome: &Outcome) -> String {
         .collect();
     format!(
         "{{\"seconds\":{:.6},\"completed\":{},\"succeededTotal\":{},\"failed\":{{{}}},\"unfinished\":{},\
-         \"serverCpuSeconds\":{:.3},\"ownCpuSeconds\":{:.3},\"threads\":[{}]}}",
+         \"pauseMsMax\":{:.3},\"serverCpuSeconds\":{:.3},\"ownCpuSeconds\":{:.3},\"threads\":[{}]}}",
         outcome.seconds,
         outcome.completed,
         outcome.succeeded_total,
         failed.join(","),
         outcome.unfinished,
+        outcome.pause_max as f64 / 1e6,
         outcome.server_cpu_seconds,
         outcome.own_cpu_seconds,
         threads.join(","),

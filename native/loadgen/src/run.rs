@@ -22,6 +22,8 @@ const PAUSE_MIN: Duration = Duration::from_micros(20);
 /// Maximum number of requests in flight per connection in the open loop. Further requests wait, and the wait counts
 /// toward their latency.
 const OPEN_STREAMS_MAX: usize = 500;
+/// The same limit for the bytes of their values.
+const OPEN_BYTES_MAX: usize = 8 << 20;
 const GRPC_OK: u8 = 0;
 /// Interval between checks of `while_file`.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -48,6 +50,8 @@ pub struct Settings {
     pub pids: Vec<u32>,
     /// If not 0, the run ends after this many requests, and all of them are measured.
     pub total: u64,
+    /// The run ends early after this many requests.
+    pub requests_max: u64,
     /// The measurement ends early when this file is removed.
     pub while_file: Option<PathBuf>,
     pub keeps_timeline: bool,
@@ -73,6 +77,8 @@ pub struct Outcome {
     pub failed: BTreeMap<u8, u64>,
     /// Number of requests without a response at the end.
     pub unfinished: u64,
+    /// The longest time after the warm-up, in ns, in which a request was waiting and none succeeded.
+    pub pause_max: u64,
     /// Latencies, in units of 100 ns, of the requests that succeeded within the window. In the open loop, of those that
     /// were due within it.
     pub latencies: Vec<u32>,
@@ -110,6 +116,8 @@ struct Run<'a> {
     /// When to next check `while_file`.
     next_file_check: u64,
     stopped: bool,
+    last_success: u64,
+    pause_max: u64,
     completed: u64,
     succeeded_total: u64,
     failed: BTreeMap<u8, u64>,
@@ -170,6 +178,8 @@ impl<'a> Run<'a> {
             window,
             next_file_check: 0,
             stopped: false,
+            last_success: 0,
+            pause_max: 0,
             completed: 0,
             succeeded_total: 0,
             failed: BTreeMap::new(),
@@ -187,6 +197,7 @@ impl<'a> Run<'a> {
         for at in 0..self.connections.len() {
             self.fill(at);
         }
+        self.tick();
     }
 
     /// Handles a connection that has become readable or writable.
@@ -229,6 +240,9 @@ impl<'a> Run<'a> {
             end: to,
             ..
         } = self.window;
+        let waiting_since = begin.max(self.last_success).max(from);
+        self.pause_max = self.pause_max.max(now.saturating_sub(waiting_since));
+        self.last_success = now;
         let within = from <= now && now < to;
         if within {
             self.completed += 1;
@@ -258,7 +272,14 @@ impl<'a> Run<'a> {
     }
 
     fn is_exhausted(&self) -> bool {
-        self.settings.total > 0 && self.sent == self.settings.total
+        (self.settings.total > 0 && self.sent == self.settings.total)
+            || self.sent == self.settings.requests_max
+    }
+
+    fn is_warm(&self, now: u64) -> bool {
+        let due = (now as f64 / 1e9 * self.settings.rate as f64) as u64;
+        now >= self.settings.warmup.as_nanos() as u64
+            || self.sent.max(due) >= self.settings.requests_max / 4
     }
 
     fn send(&mut self, at: usize, begin: u64) -> bool {
@@ -286,8 +307,7 @@ impl<'a> Run<'a> {
             self.send_due();
         }
         let now = self.now();
-        let warm = self.settings.warmup.as_nanos() as u64;
-        if self.window.begin == u64::MAX && now >= warm {
+        if self.window.begin == u64::MAX && self.is_warm(now) {
             self.window.before = cpu_time::sample(&self.settings.pids);
             self.window.own_before = cpu_time::cpu_ticks("self");
             self.window.begin = self.now();
@@ -306,7 +326,7 @@ impl<'a> Run<'a> {
 
     /// Returns how long the loop may wait for responses before the next request is due.
     fn timeout(&self) -> Duration {
-        if self.settings.rate == 0 || self.stopped {
+        if self.settings.rate == 0 || self.stopped || self.is_exhausted() {
             return POLL;
         }
         Duration::from_nanos(self.arrivals.due().saturating_sub(self.now())).clamp(PAUSE_MIN, POLL)
@@ -328,12 +348,14 @@ impl<'a> Run<'a> {
     fn send_due(&mut self) {
         let now = self.now();
         let count = self.connections.len();
+        let streams_max =
+            (OPEN_BYTES_MAX / self.settings.value_bytes.max(1)).clamp(1, OPEN_STREAMS_MAX);
         let mut tried = 0;
-        while self.arrivals.due() <= now && tried < count {
+        while self.arrivals.due() <= now && tried < count && !self.is_exhausted() {
             let at = self.sent as usize % count + tried;
             let at = if at < count { at } else { at - count };
             let begin = self.arrivals.due();
-            if self.connections[at].in_flight() < OPEN_STREAMS_MAX && self.send(at, begin) {
+            if self.connections[at].in_flight() < streams_max && self.send(at, begin) {
                 self.arrivals.advance();
                 self.connections[at].wire.flush();
                 tried = 0;
@@ -372,6 +394,7 @@ impl<'a> Run<'a> {
             succeeded_total: self.succeeded_total,
             failed: self.failed,
             unfinished,
+            pause_max: self.pause_max,
             latencies: self.latencies,
             response_times: self.response_times,
             timeline: self.timeline,

@@ -637,6 +637,12 @@ export const definitions = {
     isExtension: true,
     help: "CPU seconds for which threads held the locks of the queues between them, estimated from samples.",
   },
+  etcd_ts_raft_settings_info: {
+    kind: "gauge",
+    isExtension: true,
+    help: "Always 1. The labels are the values of the flags with the same names, and the memory budget of the Raft log.",
+    labels: ["election_timeout", "heartbeat_interval", "log_bytes_max", "snapshot_catchup_entries", "snapshot_count"],
+  },
   etcd_ts_build_info: {
     kind: "gauge",
     isExtension: true,

@@ -2,6 +2,7 @@
  * Registers the server's metrics on the main thread. Each component keeps its own counts, which are copied into the
  * metrics at collection time.
  */
+import { bufferBytes } from "../../platform/base/index.js";
 import { featureGateStates } from "../../platform/config/index.js";
 import { registry, type Registry } from "../../platform/metrics/index.js";
 import { memberIdText, serverVersionText } from "../../state/membership/index.js";
@@ -28,11 +29,23 @@ const alwaysZero = {
 /** Adds the metrics of `server` to this thread's registry. */
 export function addServerMetrics(server: EtcdServer): void {
   addConstants(registry, server);
+  addRaftSettings(registry, server);
   addRaftMetrics(registry, server);
   addWalMetrics(registry, server);
   addLeaseMetrics(registry, server);
   addDivergenceMetrics(registry, server);
   addWithdrawalMetrics(registry, server);
+}
+
+function addRaftSettings(to: Registry, { config }: EtcdServer): void {
+  const labels = {
+    election_timeout: String(config.electionTimeout),
+    heartbeat_interval: String(config.heartbeatInterval),
+    log_bytes_max: String(bufferBytes("raftLog")),
+    snapshot_catchup_entries: String(config.snapshotCatchupEntries),
+    snapshot_count: String(config.snapshotCount),
+  };
+  to.gaugeVector("etcd_ts_raft_settings_info").with(labels).set(1);
 }
 
 function addWithdrawalMetrics(to: Registry, { core }: EtcdServer): void {

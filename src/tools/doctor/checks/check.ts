@@ -130,8 +130,6 @@ export function uptimeMsOf({ nowMs }: ClusterState, member: MemberState): number
   return seconds === undefined ? undefined : Math.max(0, nowMs - 1000 * seconds);
 }
 
-export const electionMsMax = 50_000;
-
 export const namesOf = (members: readonly MemberState[]): string => members.map(({ name }) => name).join(", ");
 
 export const rollingRestart = (flag: string): string => `restart the members one at a time with \`${flag}\``;

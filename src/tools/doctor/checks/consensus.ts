@@ -1,4 +1,5 @@
 /** Checks of membership and replication. */
+import { recommendTiming } from "../../tuning/index.js";
 import {
   isDiskLow,
   isLeader,
@@ -13,17 +14,7 @@ import {
   type ClusterState,
   type MemberState,
 } from "../state.js";
-import {
-  ageText,
-  counted,
-  electionMsMax,
-  metricOf,
-  namesOf,
-  rollingRestart,
-  uptimeMsOf,
-  type Check,
-  type Notes,
-} from "./check.js";
+import { ageText, counted, metricOf, namesOf, rollingRestart, uptimeMsOf, type Check, type Notes } from "./check.js";
 
 const lagEntriesMax = 1000;
 const leaderChangesPerHourMax = 3;
@@ -411,7 +402,8 @@ export const leaderChanges: Check = (state, notes, { electionMs }) => {
       const isFrequent = changes / Math.max(1, uptimeMs / hourMs) > leaderChangesPerHourMax;
       return isFrequent ? [`${member.name} has seen ${changes} changes in ${ageText(Math.max(60_000, uptimeMs))}`] : [];
     });
-  const fix = `Look for slow disks, packet loss and CPU starvation, or ${rollingRestart(`--election-timeout=${Math.min(electionMsMax, 2 * electionMs)}`)}.`;
+  const { value } = recommendTiming({ unstableElectionMs: electionMs })["election-timeout"];
+  const fix = `Look for slow disks, packet loss and CPU starvation, or ${rollingRestart(`--election-timeout=${value}`)}.`;
   notes.reportIfAny({
     id: "frequent-leader-changes",
     severity: "warning",

@@ -1,6 +1,7 @@
 /** Checks of latency. Histograms cover the time since each member started. */
 import type { Metrics } from "../../../client/index.js";
-import { electionMsMax, rollingRestart, type Check, type Settings, type Severity } from "./check.js";
+import { recommendTiming } from "../../tuning/index.js";
+import { rollingRestart, type Check, type Settings, type Severity } from "./check.js";
 
 interface Histogram {
   readonly name: string;
@@ -40,9 +41,10 @@ function slownessOf(metrics: Metrics, histogram: Histogram, { heartbeatMs, elect
 }
 
 /** A member that sends rare heartbeats would be deposed by peers that still have the short election timeout. */
-function timingFix(slow: readonly Slowness[], settings: Settings): string {
-  const heartbeatMs = Math.min(electionMsMax / 10, Math.max(...slow.map(({ neededMs }) => neededMs)));
-  const electionMs = Math.max(settings.electionMs, 10 * heartbeatMs);
+function timingFix(delay: "syncMsP99" | "roundTripMs", slow: readonly Slowness[], settings: Settings): string {
+  const timing = recommendTiming({ [delay]: Math.max(0, ...slow.map(({ neededMs }) => neededMs)) });
+  const heartbeatMs = timing["heartbeat-interval"].value;
+  const electionMs = Math.max(settings.electionMs, timing["election-timeout"].value);
   return (
     `${rollingRestart(`--election-timeout=${electionMs}`)}, and then again with \`--heartbeat-interval=${heartbeatMs}\`. ` +
     `Check with \`etcdctl doctor --heartbeat-interval=${heartbeatMs}ms --election-timeout=${electionMs}ms\`.`
@@ -62,7 +64,7 @@ export const diskLatency: Check = (state, notes, settings) => {
       if (!metrics.get(`${name}_count`)) notes.unmeasured(state, member, "an fsync");
       return slownessOf(metrics, { name, noun: `WAL fsyncs of ${member.name}`, shareMin: 0.01, countMin: 5 }, settings);
     });
-  const fix = `Move --wal-dir or --data-dir to a faster or dedicated disk. Otherwise, ${timingFix(slow, settings)}`;
+  const fix = `Move --wal-dir or --data-dir to a faster or dedicated disk. Otherwise, ${timingFix("syncMsP99", slow, settings)}`;
   notes.reportIfAny({ id: "slow-disk", summary: "A disk is too slow for the Raft timing", ...summarize(slow), fix });
 };
 
@@ -88,7 +90,7 @@ export const peerLatency: Check = (state, notes, settings) => {
         return slownessOf(peer.metrics.value, inbound, settings).length > 0 ? outbound : [];
       });
     });
-  const fix = `If the latency cannot be reduced, ${timingFix(slow, settings)}`;
+  const fix = `If the latency cannot be reduced, ${timingFix("roundTripMs", slow, settings)}`;
   notes.reportIfAny({
     id: "slow-network",
     summary: "The network is too slow for the Raft timing",

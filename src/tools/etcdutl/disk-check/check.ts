@@ -45,16 +45,11 @@ export async function checkDisk(options: CheckOptions): Promise<Report> {
 
   const phases = [measurements.alone.writeAndFdatasync, measurements.duringCommits.writeAndFdatasync];
   const inMemory = [wal, data].filter(({ isInMemory }) => isInMemory);
-  const conditions = {
-    syncMsMedian: Math.max(...phases.map(({ p50Ms }) => p50Ms)),
-    syncMsMax: Math.max(...phases.map(({ maxMs }) => maxMs)),
-    roundTripMs: options.roundTripMs,
-  };
   return {
     ...verdictOf(phases, [...new Set(inMemory.map(({ path }) => path))]),
     volumes,
     measurements,
-    recommendation: inMemory.length > 0 ? null : recommend(conditions),
+    recommendation: inMemory.length > 0 ? null : recommend(phases, options.roundTripMs),
     warnings: [...warnings, ...moreWarnings],
   };
 }

@@ -20,9 +20,9 @@ import {
   printError,
   stringFlag,
 } from "../../cli/index.js";
+import { heartbeatMsMax } from "../../tuning/index.js";
 import { globalFlags } from "../show.js";
 import { checkDisk } from "./check.js";
-import { roundTripMsMax } from "./recommendation.js";
 import { reportText } from "./report.js";
 import { verdictExitCodes } from "./verdict.js";
 
@@ -62,7 +62,7 @@ export const diskCheckCommand = command({
       durationMs: requireRange("duration", flags.duration, 100, durationMsMax),
       stallTimeoutMs: requireRange("stall-timeout", flags["stall-timeout"], 1000, durationMsMax),
       roundTripMs: flagSet.isChanged("peer-rtt")
-        ? requireRange("peer-rtt", flags["peer-rtt"], 0, roundTripMsMax)
+        ? requireRange("peer-rtt", flags["peer-rtt"], 0, heartbeatMsMax)
         : null,
       environment,
       notify: (line) => printError(`${line}\n`),

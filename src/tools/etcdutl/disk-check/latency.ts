@@ -1,7 +1,8 @@
 /** Summarizes latency samples as percentiles, and omits those for which there are too few samples. */
+import { syncBudgetMs } from "../../tuning/index.js";
 
 /** The budget for the p99 of a WAL write with its fdatasync, which an NVMe disk meets. */
-export const budgetMs = 1;
+export const budgetMs = syncBudgetMs.nvme;
 /** Number of samples that must lie above a percentile, so that a single outlier does not determine it. */
 export const tailSamplesMin = 10;
 export const p99SamplesMin = 100 * tailSamplesMin;

@@ -1,4 +1,5 @@
 /** Decides whether a disk meets the latency budget. */
+import { syncBudgetMs } from "../../tuning/index.js";
 import { budgetMs, msText, p99SamplesMin, tailSamplesMin, type Latency } from "./latency.js";
 
 /** The exit code for each verdict. They differ from `ExitCode`, which means that the check itself failed. */
@@ -10,7 +11,7 @@ export interface Verdict {
 }
 
 /** The limit for the p99 of WAL fsyncs in etcd's documentation, which is not specific to NVMe. */
-const generalBudgetMs = 10;
+const generalBudgetMs = syncBudgetMs.general;
 const budgetText = `the NVMe budget (p99 below ${budgetMs} ms)`;
 
 /** `phases` has the latency of WAL writes with their fdatasync. `memoryPaths` are the directories that are in memory. */
