@@ -1,6 +1,6 @@
 /**
- * Generates the parts of docs/ that come from tables in the code: options, RPCs and metrics. It also generates the
- * reference and the API reports of the client library from its types.
+ * Generates the parts of docs/ that come from tables in the code: options, commands, RPCs and metrics. It also
+ * generates the reference and the API reports of the client library from its types.
  *
  *   node dist/scripts/generate-docs.js              updates docs/
  *   node dist/scripts/generate-docs.js --check      exits with 1 if docs/ is out of date
@@ -11,6 +11,7 @@ import { servedMethods } from "../src/api/grpc/methods.js";
 import { packageRoot } from "../src/platform/base/index.js";
 import { options, type OptionName } from "../src/platform/config/index.js";
 import { definitions, type MetricDefinition } from "../src/platform/metrics/index.js";
+import { commandReference } from "./command-reference.js";
 import { readDeclarations } from "./library/declarations.js";
 import { apiReport, referenceSections } from "./library/reference.js";
 
@@ -98,6 +99,7 @@ function metricTable(): string {
  */
 const parts: readonly (readonly [page: string, mark: string, make: () => string])[] = [
   ["configuration", "options", optionTables],
+  ["commands", "commands", commandReference],
   ["clients", "rpcs", rpcTable],
   ["monitoring", "metrics", metricTable],
 ];

@@ -10,7 +10,8 @@ import { buildPrograms, writeNotices } from "./programs.js";
 import type { Release } from "./release.js";
 import { gzipFile, writeTar } from "./tar.js";
 
-async function copyDocumentation(directory: string): Promise<void> {
+/** Copies the manual, and the pages at the top level to which it links. */
+export async function copyDocumentation(directory: string): Promise<void> {
   const paths = await run("git", ["ls-files", "-z", "docs", ":(glob)*.md"]);
   for (const path of paths.split("\0").slice(0, -1)) writeFile(join(directory, path), readFileSync(join(root, path)));
 }

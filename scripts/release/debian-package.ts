@@ -3,7 +3,8 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import type { Architecture } from "./architectures.js";
-import { root, run, sourceDirectory, writeFile } from "./host.js";
+import { copyDocumentation } from "./archive.js";
+import { run, sourceDirectory, writeFile } from "./host.js";
 import { buildPrograms, writeLinkedPrograms, writeNotices } from "./programs.js";
 import type { Release } from "./release.js";
 
@@ -44,7 +45,7 @@ async function buildPackage(release: Release, architecture: Architecture): Promi
     template(file).replace(/\$\{(\w+)\}/g, (_, name: string) => String(values[name]));
   writeFile(join(directory, "DEBIAN/control"), filled("control"));
   writeFile(join(documents, "changelog.gz"), gzipSync(filled("changelog"), { level: 9 }));
-  writeFile(join(documents, "CHANGELOG.md"), readFileSync(join(root, "CHANGELOG.md")));
+  await copyDocumentation(documents);
 
   const output = join(release.output, `etcd-ts_${version}_${architecture.name}.deb`);
   const env = { ...process.env, SOURCE_DATE_EPOCH: String(release.time.getTime() / 1000) };

@@ -19,6 +19,8 @@ import {
   type TemporaryDir,
 } from "../support/index.js";
 import { Bucket } from "../../src/backup/bucket.test-support.js";
+import { blocksOf, hosts, Operator } from "./cluster/operator.js";
+import { configureOn, shellOn, withoutTls } from "./cluster/service.js";
 import { runProgram } from "./pair.js";
 import { assertShownOutput } from "./tools/shown-output.js";
 
@@ -31,6 +33,8 @@ const bucket = new Bucket();
 let dir: TemporaryDir;
 /** The commands in docs/backup.md, in order. */
 let commands: readonly string[];
+/** Stands for the first two of them, which need systemd and which release/runbooks.test.ts runs. */
+const startWithBackup = "etcd --data-dir /var/lib/etcd --backup-to /mnt/backup/etcd";
 
 /** Replaces the addresses and directories in a documented command with those of this test. */
 const localize = (command: string): string =>
@@ -47,10 +51,7 @@ const runCommand = async (command: string): Promise<string> => {
   return stdout;
 };
 
-/**
- * Runs a command that starts a server. If the command has no --listen flags, environment variables bind it to the
- * address of `host`.
- */
+/** Runs a command that starts a server. Environment variables bind it to the address of `host`. */
 const serve = async (command: string, host = 1): Promise<Member> => {
   const client = `http://${net}.${host}:2379`;
   const variables = {
@@ -62,7 +63,7 @@ const serve = async (command: string, host = 1): Promise<Member> => {
     PATH,
     ETCD_ELECTION_TIMEOUT: "5000",
     ...bucket.variables,
-    ...(command.includes("--listen") ? {} : variables),
+    ...variables,
   };
   const line = localize(command).replace(/^etcd /m, "exec etcd ");
   const options = { command: ["bash", "--norc", "-c", line], dataDir: "", clientPort: 2379, peerPort: 2380, env };
@@ -162,7 +163,7 @@ before(async () => {
   const page = await readFile(join(packageRoot, "docs", "backup.md"), "utf8");
   commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, command = ""]) => command);
   assert.equal(commands.length, 10);
-  member = await serve(commands[0]!);
+  member = await serve(startWithBackup);
   await member.waitForLog("the backup has a snapshot");
   const client = new GrpcClient(2379, `${net}.1`);
   await write(client, new Prng(7), 220);
@@ -182,14 +183,14 @@ test("etcdutl lists the restorable range, and the metrics report the backup's pr
   const isRestorable = /^etcd_backup_restorable_timestamp_seconds 1\.\d+e\+09$/m;
   // The metrics lag the files by a second.
   await until(
-    async () => isRestorable.test((output = await runCommand(commands[1]!))),
+    async () => isRestorable.test((output = await runCommand(commands[2]!))),
     "the metrics report the backup",
   );
   assert.match(output, new RegExp(`│ +${lastRevision} │ +2\\S+Z │ +1 │`));
   await assertShownOutput(["backup.md", "Monitor backups"], output);
   assert.match(output, /^etcd_backup_late 0$/m);
   assert.match(output, /^etcd_backup_conflict 0$/m);
-  assert.match(await runCommand(commands[2]!), new RegExp(`│ +${lastRevision} │`));
+  assert.match(await runCommand(commands[3]!), new RegExp(`│ +${lastRevision} │`));
 });
 
 test("restores the exact state at each revision and time", { skip }, async () => {
@@ -217,7 +218,7 @@ test("restores the exact state at each revision and time", { skip }, async () =>
 
 test("a killed member resumes its backup, and a graceful shutdown backs up the last writes", { skip }, async () => {
   await member.kill();
-  member = await serve(commands[0]!);
+  member = await serve(startWithBackup);
   await member.waitForLog("the backup has a snapshot");
   const { header } = await callHost("KV/Put", { key: base64("last"), value: base64("one") });
   await member.stopCleanly();
@@ -229,9 +230,9 @@ test("a killed member resumes its backup, and a graceful shutdown backs up the l
 });
 
 test("restores a single member, also to an earlier state, and backs it up to an S3 bucket", { skip }, async () => {
-  const [restore = "", start = ""] = commands[3]!.split("\n");
+  const [restore = "", start = ""] = commands[4]!.split("\n");
   await assertShownOutput(["backup.md", "Restore one member"], await runCommand(restore));
-  await assertShownOutput(["backup.md", "Point-in-time recovery"], await runCommand(commands[4]!));
+  await assertShownOutput(["backup.md", "Point-in-time recovery"], await runCommand(commands[5]!));
   assert.match(await runCommand("etcdutl hashkv /var/lib/earlier -w json"), /"hashRevision":5,/);
   member = await serve(start.replace("/mnt/backup/etcd-2", "s3://bucket/etcd"));
   await member.waitForLog("the backup has a snapshot");
@@ -250,13 +251,16 @@ test("restores a single member, also to an earlier state, and backs it up to an 
   );
 });
 
-test("restores a cluster, whose backup continues without a gap when the leader is killed", { skip }, async () => {
-  const [variables = "", restore = "", start = ""] = commands.slice(5);
-  const hosts = [1, 2, 3];
-  const on = (host: number, command: string): string =>
-    variables.replace("n1", `n${host}`).replace("10.0.0.1", `10.0.0.${host}`) + command;
-  for (const host of hosts) await runCommand(on(host, restore));
-  const started = await Promise.all(hosts.map((host) => serve(on(host, start), host)));
+test("restores a cluster, whose backup continues without a gap when the leader is killed", { skip }, async (t) => {
+  const operator = new Operator(dir.path, join(packageRoot, "dist", "bin"));
+  t.after(() => operator.killMembers());
+  const steps = [...commands.slice(6, 8), ...(await blocksOf("recovery.md", "sh", "Start the restored members"))];
+  const restore = withoutTls(steps.join("")).replaceAll("/mnt/backup/", localize("/mnt/backup/"));
+  const variables = `export PATH='${PATH}' ETCD_ELECTION_TIMEOUT=5000`;
+  await Promise.all(
+    hosts.map((host) => operator.serve(host, "etcd", variables, configureOn(host), shellOn(host), restore)),
+  );
+  const started = hosts.map((host) => operator.serving.get(host)!);
   const { members } = await callHost("Cluster/MemberList", { linearizable: true });
   assert.deepEqual((members as JsonObject[]).map(({ name }) => name).toSorted(), ["n1", "n2", "n3"]);
   await until(async () => (await ranges("etcd-2")).length === 1, "the new cluster has a backup");
@@ -278,7 +282,6 @@ test("restores a cluster, whose backup continues without a gap when the leader i
   await until(isPut, "there is a new leader");
   await until(() => isStored(revision, "etcd-2"), "the new leader resumes the backup");
   assert.equal((await ranges("etcd-2")).length, 1);
-  await Promise.all(started.map((each) => each.kill()));
 });
 
 const checksums = (): Promise<string> => runCommand("cd /mnt/backup/etcd; sha256sum */*");
@@ -287,7 +290,7 @@ test("a member continues a backup that has neither head nor lineage, as after an
   await runCommand(
     "cp -a /var/lib/etcd /var/lib/copy; rm /mnt/backup/etcd/*/0-head.json /var/lib/etcd/member/backup-lineage",
   );
-  member = await serve(commands[0]!);
+  member = await serve(startWithBackup);
   await member.waitForLog("the backup has a snapshot");
   const { header } = await callHost("KV/Put", { key: base64("upgraded") });
   await until(() => isStored(Number((header as JsonObject)["revision"])), "the put is stored");

@@ -92,6 +92,7 @@ export const extendedFiles: readonly string[] = [
     "image",
     "kubeadm",
     "reproducible",
+    "runbooks",
     "systemd-unit",
   ]),
   // Long runs under faults or load.

@@ -8,7 +8,6 @@ const checkedElsewhere: Readonly<Record<string, string>> = {
   "doctor.md#Check a cluster": "test/e2e/tools/doctor-member.test.ts",
   "load-testing.md#Read the report": "test/e2e/bench-report.test.ts",
   "load-testing.md#Tune": "test/e2e/bench-report.test.ts",
-  "operation.md#Replace a member": "test/e2e/cluster/operation-page.test.ts",
   "revert-namespace.md": "test/e2e/kubernetes-namespace.test.ts",
   "revert.md": "test/e2e/tools/revert-page.test.ts",
   "tour.md": "test/e2e/cluster/tour-page.test.ts",

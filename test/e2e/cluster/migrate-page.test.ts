@@ -9,9 +9,7 @@ import { etcdBinaries, ourCommand, temporaryDir, assertEventually } from "../../
 import { etcdutl } from "../data-dir/harness.js";
 import { addLearner, memberVariables, promoteLearner, removeMember, startLearner } from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
-
-/** The list from which the page's start command reads the members, as `member add` prints it. */
-const initialCluster = `ETCD_INITIAL_CLUSTER="${hosts.map((host) => `n${host}=http://10.0.0.${host}:2380`).join()}"\n`;
+import { configureOn, shellOn, startService } from "./service.js";
 
 const hashesIn = (table: string): string[] =>
   [...table.matchAll(/^│ http\S+ +│ +(\d+) │ +(\d+) │/gm)].map(([, hash, at]) => `${hash} at ${at}`);
@@ -33,12 +31,9 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   const [convert = ""] = await section("Switch back");
   // convert.test.ts runs the one remaining block.
   assert.equal((await blocksOf("migrate.md", "sh")).length, 8);
-  const bootstrap = async (host: Host): Promise<void> => {
-    await operator.runCommands(host, "mkdir -p /var/lib/");
-    await operator.write(host, "/var/lib/member-add.txt", initialCluster);
-    await operator.serve(host, binaries.etcd, memberVariables(host), startLearner.replace("existing", "new"));
-  };
-  await Promise.all(hosts.map(bootstrap));
+  await Promise.all(
+    hosts.map((host) => operator.serve(host, binaries.etcd, configureOn(host), shellOn(host), startService)),
+  );
   await operator.runCommands(1, before, "etcdctl put kept value");
   const [addTrial = "", startTrial = "", compareTrial = "", removeTrial = ""] = await section("Try it as a learner");
   const [endpoints = ""] = addTrial.split("\n");
@@ -62,8 +57,9 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   for (const server of servers) {
     for (const host of hosts) {
       await operator.serving.get(host)!.stop();
-      if (server === binaries.etcd) await operator.runCommands(host, convert.replace("etcdutl", etcdutl));
-      await operator.serve(host, server, memberVariables(host), startLearner);
+      if (server === binaries.etcd)
+        await operator.runCommands(host, shellOn(host), convert.replace("etcdutl", etcdutl));
+      await operator.serve(host, server, shellOn(host), startService);
       await waitForEqualHashes(host);
     }
   }
@@ -74,7 +70,7 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
       await operator.serving.get(host)!.exited;
       await operator.runWithRetry(host, hostVariables, addLearner);
       await operator.serve(host, server, hostVariables, startLearner);
-      await operator.runCommands(host, hostVariables, promoteLearner, "etcdctl put last $name");
+      await operator.runCommands(host, hostVariables, promoteLearner, "etcdctl put last $ETCD_NAME");
       await waitForEqualHashes(host);
     }
   }

@@ -6,25 +6,17 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ourCommand, packageRoot, temporaryDir, until } from "../../support/index.js";
-import { addAndPromote, memberVariables, removeMember, startLearner, updateMember } from "./membership-commands.js";
-import { blocksOf, hosts, Operator, type Host, type Machine } from "./operator.js";
-
-/** Adapts the first host's config file to another host. As the page says, only the name and address differ. */
-const fileFor = (host: Host, file: string): string =>
-  file.replaceAll(/^(?!initial-cluster:).*$/gm, (line) =>
-    line.replace("name: n1", `name: n${host}`).replaceAll("10.0.0.1", `10.0.0.${host}`),
-  );
-
-/** Returns the distinct lines of a transcript, without what varies: IDs, order, retries and the catch-up. */
-const linesOf = (output: string): Set<string> =>
-  new Set(
-    output
-      .replaceAll(/ +[0-9a-f]{12,16}\b/g, " ID")
-      .replaceAll(/\/\/[\d.]+(?=\.\d:)/g, "//NET")
-      .replace(/(?<=CLUSTER=").*(?=")/, (members) => members.split(",").toSorted().join())
-      .split("\n")
-      .filter((line) => !/^Retrying|to (catch up|respond|reach)/.test(line)),
-  );
+import { assertShownOutput } from "../tools/shown-output.js";
+import {
+  addAndPromote,
+  memberVariables,
+  removeMember,
+  restartMoved,
+  startLearner,
+  updateMember,
+} from "./membership-commands.js";
+import { blocksOf, hosts, Operator, type Machine } from "./operator.js";
+import { configureOn, shellOn, startService } from "./service.js";
 
 const skip = process.platform === "linux" ? false : "needs several loopback addresses";
 
@@ -36,23 +28,17 @@ test("the page's commands start three members, replace a dead one, and move anot
     await dir.remove();
   });
   const server = ourCommand().join(" ");
-  const [file = ""] = await blocksOf("operation.md", "yaml", "Run a three-member cluster");
-  const [start = "", status = ""] = await blocksOf("operation.md", "sh", "Run a three-member cluster");
-  const bootstrap = async (host: Host): Promise<void> => {
-    await operator.runCommands(host, "mkdir -p /etc/etcd /var/lib/");
-    await operator.write(host, "/etc/etcd/etcd.yml", fileFor(host, file));
-    await operator.serve(host, server, start);
-  };
-  await Promise.all(hosts.map(bootstrap));
+  const [, , status = ""] = await blocksOf("operation.md", "sh", "Run a three-member cluster");
+  await Promise.all(hosts.map((host) => operator.serve(host, server, configureOn(host), shellOn(host), startService)));
   assert.equal((await operator.runCommands(1, status)).match(/^│ \S+:2379 /gm)?.length, 3);
 
   const onThird = memberVariables(3);
   await operator.runCommands(3, onThird, "etcdctl put kept value");
   await operator.serving.get(3)!.kill();
-  await operator.runCommands(3, "rm -rf /var/lib/etcd");
+  await operator.runCommands(3, onThird, ...(await blocksOf("operation.md", "sh", "Replace a failed member")));
   /** Starts the new member while `run`, which saves its settings, waits for it. */
   const admit = async <T>(host: Machine, variables: string, run: () => Promise<T>): Promise<T> => {
-    await operator.runCommands(host, "mkdir -p /var/lib/", ": > /var/lib/member-add.txt");
+    await operator.runCommands(host, ": > /var/lib/member-add.txt");
     const startWhenAdded = async (): Promise<void> => {
       await until(
         async () => (await operator.runCommands(host, "cat /var/lib/member-add.txt")).includes("existing"),
@@ -62,13 +48,16 @@ test("the page's commands start three members, replace a dead one, and move anot
     };
     return (await Promise.all([run(), startWhenAdded()]))[0];
   };
-  const [transcript = ""] = await blocksOf("operation.md", "console", "Replace a member");
-  const [replace = "", ...output] = transcript.slice("$ ".length).split("\n");
+  const [replace = ""] = await blocksOf("operation.md", "sh", "Replace a member");
   const replaceThird = (host: Machine, variables: string): Promise<string> =>
-    admit(host, variables, () => operator.runCommands(host, variables, "set -o pipefail; exec 2>&1", replace));
+    admit(host, variables, () => operator.runCommands(host, variables, "exec 2>&1", replace));
   await replaceThird(3, onThird);
-  const onFourth = `${onThird}\nname=n4 address=10.0.0.4`;
-  assert.deepEqual(linesOf(await replaceThird(4, onFourth)), linesOf(output.join("\n")));
+  await operator.runCommands(4, configureOn(4));
+  const onFourth = memberVariables(4, [1, 2]);
+  await assert.rejects(operator.runCommands(4, onFourth, replace.replace("n3", "absent")), "the exit status is kept");
+  const progress = (await replaceThird(4, onFourth)).replaceAll(/^(Retrying|.* to (catch up|respond|reach)).*\n/gm, "");
+  await assertShownOutput(["operation.md", "Replace a member"], progress);
+  assert.match(await operator.runCommands(4, "cat /var/lib/member-add.txt"), /^Member +\w+ replaced by/m);
   await operator.serving.get(3)!.exited;
   await operator.runWithRetry(4, onFourth, removeMember);
   await admit(3, onThird, () => operator.runWithRetry(3, onThird, addAndPromote));
@@ -79,10 +68,9 @@ test("the page's commands start three members, replace a dead one, and move anot
 
   const onSecond = memberVariables(2);
   const idBefore = await operator.runCommands(2, onSecond, "id_of n2");
-  await operator.runWithRetry(2, onSecond, "address=10.0.0.5", updateMember);
-  await operator.write(2, "/etc/etcd/etcd.yml", fileFor(2, file).replaceAll("10.0.0.2", "10.0.0.5"));
+  await operator.runWithRetry(2, onSecond, updateMember.replace("10.0.0.3", "10.0.0.2"));
   await operator.serving.get(2)!.stop();
-  await operator.serve(2, server, start);
+  await operator.serve(2, server, onSecond, restartMoved);
   assert.equal(await operator.runCommands(2, "etcdctl --endpoints=10.0.0.5:2379 get kept"), "kept\nvalue\n");
   const moved = new RegExp(`^${idBefore.trim()}, started, n2, \\S+\\.5:2380, \\S+\\.5:2379, false$`, "m");
   assert.match(await operator.runCommands(2, onSecond, "etcdctl member list"), moved);

@@ -2,7 +2,7 @@
  * Runs the commands of a page in docs/ exactly as written. Each of the page's hosts is mapped to a loopback address.
  */
 import { execFile } from "node:child_process";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { Member, packageRoot, until } from "../../support/index.js";
@@ -73,10 +73,6 @@ export class Operator {
         },
       );
     await until(isDone, "the cluster is healthy");
-  }
-
-  async write(host: Machine, path: string, text: string): Promise<void> {
-    await writeFile(this.#onHost(host, path), this.#onHost(host, text));
   }
 
   /** Runs commands of which the last starts a member. `server` replaces the command `etcd` in them. */

@@ -9,20 +9,23 @@ import { commitEntries } from "../stored-entries.js";
 import { assertShownOutput } from "../tools/shown-output.js";
 import { addLearner, memberVariables, promoteLearner, startLearner } from "./membership-commands.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
+import { configureOn, shellOn, startService, withoutTls } from "./service.js";
 
 const section = (heading: string): Promise<readonly string[]> => blocksOf("recovery.md", "sh", heading);
-const [variables = "", preserve = ""] = await section("Prepare");
+const [preserve = ""] = await section("Prepare");
 const [check = "", force = ""] = await section("Continue from one member");
 const [status = "", fromDatabase = ""] = await section("Start from a database file");
-const [restore = "", start = ""] = await section("Restore from a snapshot");
+const [restore = ""] = (await section("Restore from a snapshot")).map(withoutTls);
+/** It runs in a new shell, so it repeats the list of members. */
+const startRestored = [restore.split("\n")[0], ...(await section("Start the restored members"))].join("\n");
 const [salvage = ""] = await section("An entry cannot be applied");
 const [skipCorrupt = ""] = await section("Salvage a corrupt database");
 const [verify = ""] = await section("Verify");
-const [fromOverwritten = ""] = await blocksOf("development-builds.md", "sh", "Data directory");
 const skip = process.platform !== "linux" && "needs several loopback addresses";
 
-const variablesFor = (host: Host): string =>
-  variables.replace("name=n1 address=10.0.0.1", `name=n${host} address=10.0.0.${host}`);
+const variablesFor = (host: Host): string => `${shellOn(host)}\n${preserve.split("\n")[0]!}`;
+/** Adapts commands to a cluster that has only n1. */
+const alone = (commands: string): string => commands.replace(/,n2=.*/, "");
 
 class Runbook {
   readonly operator: Operator;
@@ -35,7 +38,7 @@ class Runbook {
     const dir = await temporaryDir();
     const runbook = new Runbook(dir.path);
     t.after(() => runbook.operator.killMembers().then(dir.remove));
-    for (const host of hosts) await runbook.runCommands(host, "mkdir -p /var/lib/");
+    for (const host of hosts) await runbook.operator.runCommands(host, configureOn(host));
     return runbook;
   }
 
@@ -57,7 +60,7 @@ class Runbook {
     for (const host of [2, 3] as const) {
       const throughRecovered = memberVariables(host, [1]);
       await this.operator.runWithRetry(host, throughRecovered, addLearner);
-      await this.serve(host, `${throughRecovered}\n${startLearner}`);
+      await this.serve(host, startLearner);
       await this.runCommands(host, throughRecovered, promoteLearner);
     }
   }
@@ -76,12 +79,12 @@ class Runbook {
 }
 
 test("every command block of the page is run here", async () => {
-  assert.equal((await blocksOf("recovery.md", "sh")).length, 11);
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 10);
 });
 
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {
   const runbook = await Runbook.open(t);
-  await Promise.all(hosts.map((host) => runbook.serve(host, start)));
+  await Promise.all(hosts.map((host) => runbook.serve(host, startService)));
   await runbook.runCommands(1, "etcdctl put a 1", "etcdctl snapshot save /var/lib/saved", "etcdctl put b 2");
   await runbook.runCommands(1, "etcdctl compact 2 --physical");
 
@@ -102,14 +105,14 @@ test("a cluster recovers from one member, from a database file, and from a snaps
   const saved = await runbook.runCommands(1, "gzip -c /var/lib/saved | base64");
   for (const host of hosts)
     await runbook.runCommands(host, `echo '${saved}' | base64 -d > /var/lib/snapshot.db`, restore);
-  await Promise.all(hosts.map((host) => runbook.serve(host, start)));
+  await Promise.all(hosts.map((host) => runbook.serve(host, startRestored)));
   await runbook.assertRecovered(["a"]);
 });
 
 test("a cluster that an entry has stopped recovers every write before that entry", { skip }, async (t) => {
   const runbook = await Runbook.open(t);
   const { serving } = runbook.operator;
-  await Promise.all(hosts.map((host) => runbook.serve(host, `${start.trim()} --backend-batch-interval=1h`)));
+  await Promise.all(hosts.map((host) => runbook.serve(host, `export ETCD_BACKEND_BATCH_INTERVAL=1h\n${startService}`)));
   await runbook.runCommands(1, "etcdctl put a 1", "etcdctl put b 2");
   for (const host of hosts) await runbook.runCommands(host, "etcdctl get b");
   await runbook.operator.killMembers();
@@ -120,9 +123,9 @@ test("a cluster that an entry has stopped recovers every write before that entry
   const entries = [put("c", { ID: 1n }), put("failed"), put("later", { ID: 2n })];
   let index = 0;
   for (const host of hosts) {
-    const dataDir = (await runbook.runCommands(host, "echo /var/lib/etcd")).trim();
+    const dataDir = (await runbook.runCommands(host, "echo $ETCD_DATA_DIR")).trim();
     index = (await commitEntries(dataDir, entries)) + 1;
-    await assert.rejects(runbook.serve(host, start));
+    await assert.rejects(runbook.serve(host, startService));
     await assertShownOutput(["recovery.md", "An entry cannot be applied"], serving.get(host)!.log.at(-1)!);
     assert.match(serving.get(host)!.log.at(-1)!, new RegExp(`"apply failed".*"entry ${index} \\(Put\\): `));
   }
@@ -139,7 +142,7 @@ test("a cluster that an entry has stopped recovers every write before that entry
   const saved = await runbook.runCommands(3, "gzip -c /var/lib/snapshot.db | base64");
   for (const host of hosts)
     await runbook.runCommands(host, `echo '${saved}' | base64 -d | gunzip > /var/lib/snapshot.db`, restore);
-  await Promise.all(hosts.map((host) => runbook.serve(host, start)));
+  await Promise.all(hosts.map((host) => runbook.serve(host, startRestored)));
   await runbook.assertRecovered(["a", "b", "c"]);
 });
 
@@ -148,34 +151,40 @@ test(
   { skip },
   async (t) => {
     const runbook = await Runbook.open(t);
-    const alone = (commands: string): string => `cluster=n1=http://10.0.0.1:2380\n${commands.trim()}`;
-    await runbook.serve(1, alone(start));
+    await runbook.serve(1, alone(configureOn(1)) + startService);
     await runbook.runCommands(1, "etcdctl put a first", "etcdctl put a second", "etcdctl put a third");
     await runbook.stop();
-    const dataDir = (await runbook.runCommands(1, "echo /var/lib/etcd")).trim();
+    const dataDir = (await runbook.runCommands(1, "echo $ETCD_DATA_DIR")).trim();
     await commitEntries(dataDir, [encodeInternalRaftRequest({ header: { ID: 1n }, put: { key: Buffer.from("b") } })]);
-    await runbook.runCommands(1, "LC_ALL=C sed -i s/second/secone/g /var/lib/etcd/member/snap/db");
-    await assert.rejects(runbook.serve(1, alone(force)));
+    await runbook.runCommands(1, "LC_ALL=C sed -i s/second/secone/g $ETCD_DATA_DIR/member/snap/db");
+    await assert.rejects(runbook.serve(1, force));
     assert.match(runbook.operator.serving.get(1)!.log.at(-1)!, /salvage --skip-corrupt/);
 
     const salvaged = await runbook.runCommands(1, `${skipCorrupt.trim()} 2>&1`);
     await assertShownOutput(["recovery.md", "Salvage a corrupt database"], salvaged);
-    const fromFile = "etcdutl snapshot salvage /var/lib/other.db --database-file /var/lib/etcd/member/snap/db";
+    const fromFile = "etcdutl snapshot salvage /var/lib/other.db --database-file $ETCD_DATA_DIR/member/snap/db";
     assert.match(await runbook.runCommands(1, `${fromFile} --skip-corrupt 2>&1`), /"revision":4,"losses":1/);
     // Without a bump, which would hide whether the snapshot itself is marked as compacted.
     await runbook.runCommands(1, alone(restore.replace(/--bump-revision.*/, "")));
-    await runbook.serve(1, alone(start));
+    await runbook.serve(1, alone(startRestored));
     const keys = await runbook.runCommands(1, "etcdctl put a fourth", "etcdctl get --prefix '' -w json");
     assert.match(keys, /"create_revision":2,"mod_revision":6,"version":4.*"mod_revision":5.*"count":2/);
     await assert.rejects(runbook.runCommands(1, "etcdctl get a --rev 3 2>&1"), { stdout: /has been compacted/ });
   },
 );
 
+test("a member that does not find the restored data creates no empty cluster", { skip }, async (t) => {
+  const runbook = await Runbook.open(t);
+  await assert.rejects(runbook.serve(1, alone(startRestored)));
+  assert.match(runbook.operator.serving.get(1)!.log.at(-1)!, /"level":"fatal"/);
+});
+
 test("the surviving database of a directory in the old layout starts a cluster", { skip }, async (t) => {
   const runbook = await Runbook.open(t);
   const site = await Site.create(t);
   site.unpack("289535d");
-  await runbook.runCommands(1, `cp -a ${site.dataDir} /var/lib/etcd`, "rm -r /var/lib/etcd/member/wal");
-  await runbook.serve(1, fromOverwritten);
+  const copy = `cp ${site.dataDir}/member/db/data.mdb /var/lib/snapshot.db`;
+  await runbook.runCommands(1, copy, `${alone(restore).trim()} --skip-hash-check`);
+  await runbook.serve(1, alone(startRestored));
   assert.equal(await runbook.runCommands(1, "etcdctl get k1 --print-value-only"), "v5\n");
 });

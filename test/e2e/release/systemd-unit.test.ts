@@ -1,6 +1,6 @@
 /**
- * Checks the Debian package's unit with systemd's own tools. systemd cannot run a service in a sandbox, so the system
- * calls of a traced member are compared with the unit's filters instead.
+ * Checks the Debian package's unit with systemd's own tools. A member can survive a call that the unit rejects, so
+ * the system calls of a traced member are also compared with the unit's filters.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

@@ -75,7 +75,6 @@ test("the deployment pages' checks of a running member", async (t) => {
   const harness = await start(t);
   await checkBlock(harness, ["installation.md", "From the archive"], /^etcd /);
   await checkBlock(harness, ["containers.md", "Run a member"], /etcdctl/);
-  await checkBlock(harness, ["bare-metal.md", "Test the cluster"], /^etcdctl/);
   await checkBlock(harness, ["helm.md", "Install"], /etcdctl/);
   await checkBlock(harness, ["operation.md", "Rolling upgrade"], /etcdctl/);
   await checkBlock(harness, ["kubernetes.md", "Move events and leases to a second cluster"]);
