@@ -15,7 +15,7 @@ export const featureMutations: readonly Mutation[] = [
   {
     name: "a late NOSPACE alarm is never cleared",
     rule: "a member clears its alarm when it has disk space again",
-    edits: [edit("server/cluster/publisher", " && this.#nowMs > this.#alarmDueMs", "")],
+    edits: [edit("server/cluster/publisher", " && !this.#isAlarmPending", "")],
     test: { file: "src/server/cluster/publisher", name: "becomes active late" },
   },
   {

@@ -88,17 +88,18 @@ test("clears NOSPACE that was proposed but not yet active when space returns", (
   assert.deepEqual(actions(), [1, 2]);
 });
 
-test("clears NOSPACE again if it becomes active late, within the request timeout, and the first attempt was lost", () => {
-  for (const [lateMs, expected] of [
-    [timeoutMs, [1, 2, 2]],
-    [timeoutMs + 1, [1, 2]],
+test("clears NOSPACE again if it becomes active late and the first attempt was lost, unless it is for the quota", () => {
+  for (const [isOverQuota, expected] of [
+    [false, [1, 2, 2]],
+    [true, [1, 2, 1]],
   ] as const) {
     const { publisher, actions } = createHarness();
     publisher.membersChanged([self]);
     publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
-    publisher.tick(lateMs);
+    publisher.tick(100 * timeoutMs);
     publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
-    publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
+    if (isOverQuota) publisher.raiseNoSpace();
+    publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota });
     assert.deepEqual(actions(), expected);
   }
 });

@@ -56,10 +56,8 @@ export class Publisher {
    * after it.
    */
   #isRaising = false;
-  /** Until when an alarm that was proposed for the disk, and has not been seen since, may still become active. */
-  #alarmDueMs = Number.NEGATIVE_INFINITY;
-  /** The time of the last tick. */
-  #nowMs = 0;
+  /** Whether an alarm was proposed for the disk, and has not been seen since. It may wait for a quorum for any time. */
+  #isAlarmPending = false;
 
   constructor(options: PublisherOptions, clusterVersion: string | null) {
     this.#options = options;
@@ -86,7 +84,6 @@ export class Publisher {
    * Proposes the member's attributes if that is due. Called at each tick, and after each event that may make it due.
    */
   tick(nowMs: number): void {
-    this.#nowMs = nowMs;
     if (!this.#hasLeader || this.#isPublished || nowMs - this.#publishedMs < this.#options.timeoutMs) return;
     this.#publishedMs = nowMs;
     this.#publishAttributes();
@@ -121,6 +118,7 @@ export class Publisher {
 
   /** Raises NOSPACE for this member. Until an operator disarms it, writes are rejected and reads continue. */
   raiseNoSpace(): void {
+    this.#shortage.isSet = false;
     this.#proposeNoSpaceAlarm(alarmActivate);
   }
 
@@ -129,10 +127,10 @@ export class Publisher {
    * lost. Clears the alarm once there is space, unless it was raised for the quota.
    */
   updateDiskAlarm({ low, isRaised, isOverQuota }: DiskState): void {
-    const { logger, timeoutMs } = this.#options;
+    const { logger } = this.#options;
     const mayBeRaised = isRaised || this.#isRaising;
     this.#isRaising = low && !isRaised;
-    if (low || isRaised) this.#alarmDueMs = isRaised ? Number.NEGATIVE_INFINITY : this.#nowMs + timeoutMs;
+    if (low || isRaised) this.#isAlarmPending = !isRaised;
     if (low) {
       if (!isRaised) logger.warn("the disk is nearly full; raising alarm");
       if (!isRaised) this.#proposeNoSpaceAlarm(alarmActivate);
@@ -142,7 +140,7 @@ export class Publisher {
       if (mayBeRaised) this.#proposeNoSpaceAlarm(alarmDeactivate);
       // Until this member is published, the previous run's alarm may still be in the unapplied part of the log.
       // This run's may still be on its way, and the proposal that clears it may be lost.
-      if (!isRaised && this.#isPublished && this.#nowMs > this.#alarmDueMs) this.#shortage.isSet = false;
+      if (!isRaised && this.#isPublished && !this.#isAlarmPending) this.#shortage.isSet = false;
     }
   }
 
