@@ -58,7 +58,7 @@ async function attempt(
     // A request to a peer that is down, or has no data either, would only time out.
     const absent = new Set(peers.filter((_, i) => states[i] !== "history").flatMap(({ peerURLs }) => peerURLs));
     try {
-      return await replaceSelf(running, self, ports, absent);
+      return await replaceSelf(running, self, ports, { absentUrls: absent });
     } catch (error) {
       if (!(error instanceof BootstrapError)) throw error;
       await ports.sleep(rejoinRetryMs);

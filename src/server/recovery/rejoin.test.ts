@@ -114,3 +114,16 @@ test("a peer that still lists the predecessor does not keep an added voter from 
   const ports = portsWith((peer) => (peer === 2n ? members : listing(1n, {})), []);
   assert.equal((await rejoin({ clusterId: 9n, members }, self, ports))?.memberId, 7n);
 });
+
+test("an empty member joins as the learner that its earlier request has added, instead of removing it", async () => {
+  const cluster = { clusterId: 9n, members: listing(1n, {}) };
+  const later = listing(7n, { ...unstarted, isLearner: true });
+  const throughPeer = portsWith(() => later);
+  const response = { members: later.map((each) => ({ ...each, ID: each.id })) };
+  const throughClientApi: JoinPorts = {
+    ...portsWith(() => cluster.members, []),
+    // Only MemberList may be called.
+    connect: () => ({ invoke: () => Promise.resolve(response as never), close: () => {} }),
+  };
+  for (const ports of [throughPeer, throughClientApi]) assert.equal((await rejoin(cluster, self, ports))?.memberId, 7n);
+});

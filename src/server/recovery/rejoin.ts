@@ -19,14 +19,20 @@ const retryMs = 1000;
 /** Returns the peer URLs in a form that can be compared. */
 export const urlsOf = ({ peerURLs }: Pick<Member, "peerURLs">): string => peerURLs.toSorted().join();
 /** Returns whether the member has published its attributes, and so may have voted. */
-export const hasStarted = ({ name, clientURLs }: Member): boolean => name !== "" && clientURLs.length > 0;
+export const hasStarted = ({ name, clientURLs }: Pick<Member, "name" | "clientURLs">): boolean =>
+  name !== "" && clientURLs.length > 0;
 
 const notAMember = ({ name, peerURLs }: Member): string =>
   `the cluster does not list this member; to add it, run "etcdctl member add ${name} --learner --peer-urls ${peerURLs.join()}"`;
 
-/** Whether this process has asked for its old ID to be removed. */
 interface Removal {
+  /** Whether this process has asked for its old ID to be removed. */
   isRequested: boolean;
+  /**
+   * Whether to join as an unstarted learner that an earlier attempt has added. A member that would do so after a restart
+   * must not ask for that learner's removal, which could take effect once it has joined.
+   */
+  readonly keepsLearner: boolean;
 }
 
 /**
@@ -41,7 +47,7 @@ export async function rejoin(cluster: ClusterMembers, self: Member, ports: JoinP
   // An initial member that starts late, or a member that was added but has never started.
   if (previous !== undefined && !hasStarted(previous) && (await isStillUnstarted(previous, members, ports.network)))
     return previous.id === self.id ? null : { founders: [], joined: peers, memberId: previous.id, clusterId };
-  return replaceSelf(cluster, self, ports);
+  return replaceSelf(cluster, self, ports, { keepsLearner: true });
 }
 
 /**
@@ -72,19 +78,20 @@ export async function replaceSelf(
   { clusterId, members }: ClusterMembers,
   self: Member,
   ports: JoinPorts,
-  absentUrls: ReadonlySet<string> = new Set(),
+  { absentUrls = new Set<string>(), keepsLearner = false } = {},
 ): Promise<NewMember> {
   const { config, logger, network } = ports;
   const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
   const previous = members.find((member) => urlsOf(member) === urlsOf(self));
   const failures: string[] = [];
-  const removal: Removal = { isRequested: false };
+  const removal: Removal = { isRequested: false, keepsLearner };
   const voters = peers.filter(({ isLearner, peerURLs }) => !isLearner && !peerURLs.some((url) => absentUrls.has(url)));
   for (const { other, url } of voters.flatMap((each) => each.clientURLs.map((one) => ({ other: each, url: one })))) {
     const client = ports.connect({ member: other, url });
     try {
       const memberId = await retryWhileUnhealthy(ports, async () => {
-        const id = await replaceAsMember(network, other, self);
+        const kept = keepsLearner ? await unstartedLearnerId(network, other, self) : null;
+        const id = kept ?? (await replaceAsMember(network, other, self));
         if (id !== null) return id;
         // With authentication, the client API could not tell this.
         if (previous === undefined && config.waitForPeers) throw new Error(notAMember(self));
@@ -107,6 +114,13 @@ export async function replaceSelf(
   const isAdded = previous?.name === "" && !config.waitForPeers;
   const advice = isAdded ? ". If you have added this member again, move its old data away, and start it" : "";
   throw new BootstrapError(`cannot rejoin as a new member: ${hint}${reasons}${advice}`);
+}
+
+/** Returns the ID of the learner that `peer` lists with the URLs of `self`, if there is one and it has never started. */
+async function unstartedLearnerId(network: PeerNetwork, peer: Member, self: Member): Promise<bigint | null> {
+  const members = (await fetchClusterMembers(network, [peer]))?.members ?? [];
+  const entry = members.find((member) => urlsOf(member) === urlsOf(self) && member.isLearner && !hasStarted(member));
+  return entry !== undefined && (await isStillUnstarted(entry, members, network)) ? entry.id : null;
 }
 
 function describeFailure(url: string, error: Error): string {
@@ -150,6 +164,7 @@ async function replaceAsClient(client: ApiClient, self: Member, config: Config, 
   // The peer that first listed the members may have been out of date.
   const { members } = await client.invoke(clusterRpc.MemberList, { linearizable: true });
   const previous = members.find((each) => urlsOf(each) === urlsOf(self));
+  if (removal.keepsLearner && previous?.isLearner === true && !hasStarted(previous)) return previous.ID;
   // An unattended member must not undo its removal by an operator.
   if (previous === undefined && config.waitForPeers && !removal.isRequested) throw new Error(notAMember(self));
   // etcd would accept the removal, and then reject the addition.
