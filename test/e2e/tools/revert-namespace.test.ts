@@ -5,6 +5,7 @@ import { deploymentKey, objects, secretKey } from "../console/kubernetes-store.j
 import { start } from "./revert-harness.js";
 
 const terminating = { deletionTimestamp: "2026-12-20T08:17:35Z" };
+const owned = { ownerReferences: [{ uid: "ReplicaSet" }] };
 
 const valueOf = (kind: string, metadata: object = {}): string =>
   JSON.stringify({ apiVersion: "v1", kind, metadata: { uid: kind, ...metadata } });
@@ -32,7 +33,7 @@ test("a namespace returns as it was before its deletion began, and nothing else 
   const others = ["jobs/billing/jobs", "clusterroles/jobs", "example.com/jobs/global", "namespaces/jobs-2"];
   const lease = (await ctl("lease grant 3600")).split(" ")[1];
   await ctl(...created, ...others.map((path) => put(path, "Other")));
-  await ctl(put("pods/jobs/finished", "Pod", terminating), put("pods/jobs/old", "Pod"), del("pods/jobs/old"));
+  await ctl(put("pods/jobs/finished", "Pod", terminating), put("pods/jobs/old", "Pod", owned), del("pods/jobs/old"));
   await ctl(`${put("events/jobs/pulled", "Event")} --lease=${lease}`);
   await ctl(...begun, ...[...others, "pods/jobs/finished", "events/jobs/pulled"].map(del), ...ended);
   await fails("revert /registry/ --list-deletions", 0, /\n {2}etcdctl revert \/registry\/ --namespace jobs\n/);
@@ -47,6 +48,27 @@ test("a namespace returns as it was before its deletion began, and nothing else 
   );
   await ctl("revert /registry --namespace=jobs --apply");
   assert.equal(await contents(), restored);
+});
+
+test("objects that were deleted before the namespace are listed with the command that brings them back", async (t) => {
+  const { harness, ctl, fails, contents } = await start(t);
+  const [secret, claim] = ["secrets/jobs/database", "persistentvolumeclaims/jobs/data"];
+  await ctl(...created, `put /registry/${secret} k8s:enc:aescbc:v1:key:x`, put(claim, "Claim"));
+  const before = await contents();
+  await ctl(del(secret), put(claim, "Claim", terminating), ...begun, del(claim), ...ended, "snapshot save DIR/s.db");
+  const listed = /:\n {2}revision 8: secrets database\n {2}revision 9: Claim data\n.*\n {2}etcdctl (.*)\n/;
+  await fails("revert --namespace=jobs", 7, listed);
+  await ctl("compact 15");
+  const { code, stderr } = await harness.run([
+    "revert",
+    "--namespace=jobs",
+    `--from=${harness.directory}/s.db`,
+    "--apply",
+  ]);
+  assert.equal(code, 7);
+  await ctl(`${listed.exec(stderr)![1]} --apply`);
+  assert.equal(await contents(), before);
+  await ctl("revert --namespace=jobs --from=DIR/s.db");
 });
 
 test("other reverts do not silently restore what Kubernetes would delete again", async (t) => {

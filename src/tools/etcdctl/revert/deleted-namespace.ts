@@ -7,6 +7,8 @@ import type { KeyValue } from "../../../proto/index.js";
 import { sortedByKey, type KeyEvent } from "../../bulk/index.js";
 import { CommandError, ExitCode, printable, printError } from "../../cli/index.js";
 import { isTerminating, metadataOf } from "../../kubernetes/index.js";
+import { EarlierDeletions } from "./earlier-deletions.js";
+import type { Run } from "./run.js";
 import type { Selection } from "./selection.js";
 import type { Events, Source } from "./source.js";
 import type { TimedEvent } from "./stored-events.js";
@@ -21,28 +23,60 @@ interface Beginning {
   readonly timeMs: number | undefined;
 }
 
+/** What had happened to an object when the deletion of the namespace began. */
+interface Fate {
+  readonly last: KeyEvent;
+  /** Its last value without a deletionTimestamp, if the source has one. */
+  readonly intact: KeyValue | undefined;
+  /** The revision at which its own deletion began, or 0. */
+  readonly deletedAt: number;
+}
+
+const fateAfter = (event: KeyEvent, before: Fate | undefined): Fate =>
+  event.isDelete === true || isTerminating(event.value)
+    ? { last: event, intact: before?.intact, deletedAt: before?.deletedAt || event.modRevision }
+    : { last: event, intact: event, deletedAt: 0 };
+
 const fail = (message: string): CommandError => new CommandError(ExitCode.Error, message);
 
 export class DeletedNamespace {
   /** Why the objects may be older than they were when the deletion began. Set when `objects` has ended. */
-  shortfall: string | undefined;
+  #shortfall: string | undefined;
+  /** The revision at which the deletion began. Set once the source has been read. */
+  #revision: number | undefined;
+  readonly #earlier: EarlierDeletions;
   readonly #source: Source;
   readonly #selection: Selection;
   readonly #includesLeased: boolean;
   /** The state of the Namespace object after the events so far. */
   #state: "absent" | "active" | "unreadable" | "terminating" = "absent";
   readonly #beginnings: Beginning[] = [];
+  /** The revisions at which the key of the Namespace object was deleted. */
+  readonly #ends: number[] = [];
 
-  constructor(source: Source, selection: Selection, includesLeased: boolean) {
-    this.#source = source;
-    this.#selection = selection;
-    this.#includesLeased = includesLeased;
+  constructor(run: Run) {
+    this.#source = run.source;
+    this.#selection = run.selection;
+    this.#includesLeased = run.invocation.flags["include-leased"];
+    this.#earlier = new EarlierDeletions(run);
+  }
+
+  /** Whether `objects` has left out something that the user may expect. */
+  get isIncomplete(): boolean {
+    return this.#shortfall !== undefined || this.#earlier.count > 0;
+  }
+
+  printOmissions(): void {
+    if (this.#shortfall !== undefined) printError(`Warning: ${this.#shortfall}.\n`);
+    if (this.#revision !== undefined) this.#earlier.print(this.#revision);
   }
 
   /** Reads the whole source, and then yields the objects in key order. Throws CommandError. */
   async *objects(): AsyncGenerator<KeyValue, void, undefined> {
     let [leased, terminating] = [0, 0];
-    for await (const kv of this.#before()) {
+    for await (const { last: kv, intact, deletedAt } of this.#fates()) {
+      if (intact !== undefined && this.#mayBeRelated(deletedAt)) await this.#earlier.add(intact, deletedAt);
+      if (kv.isDelete === true) continue;
       if (kv.lease !== 0n && !this.#includesLeased) leased++;
       else if (isTerminating(kv.value)) terminating++;
       else yield kv;
@@ -51,16 +85,25 @@ export class DeletedNamespace {
     if (terminating > 0) printError(`Objects left out because they were already being deleted: ${terminating}\n`);
   }
 
-  async *#before(): AsyncGenerator<KeyValue, void, undefined> {
-    let [last, revision]: [KeyEvent | undefined, number | undefined] = [undefined, undefined];
+  /** Returns whether a deletion at this revision can be undone, and was not in an earlier namespace of the same name. */
+  #mayBeRelated(deletedAt: number): boolean {
+    if (this.#shortfall !== undefined || deletedAt < this.#source.replayed.since) return false;
+    return !this.#ends.some((end) => deletedAt <= end && end < this.#revision!);
+  }
+
+  async *#fates(): AsyncGenerator<Fate, void, undefined> {
+    let fate: Fate | undefined;
     for await (const event of sortedByKey(this.#events())) {
-      revision ??= this.#chooseRevision();
-      if (event.modRevision >= revision) continue;
-      if (last !== undefined && Buffer.compare(last.key, event.key) !== 0) yield last;
-      last = event.isDelete === true ? undefined : event;
+      this.#revision ??= this.#chooseRevision();
+      if (event.modRevision >= this.#revision) continue;
+      if (fate !== undefined && Buffer.compare(fate.last.key, event.key) !== 0) {
+        yield fate;
+        fate = undefined;
+      }
+      fate = fateAfter(event, fate);
     }
-    if (revision === undefined) this.#chooseRevision();
-    if (last !== undefined) yield last;
+    this.#revision ??= this.#chooseRevision();
+    if (fate !== undefined) yield fate;
   }
 
   async *#events(): Events {
@@ -75,6 +118,7 @@ export class DeletedNamespace {
     if (isDelete === true) this.#state = "absent";
     else if (metadata === undefined) this.#state = "unreadable";
     else this.#state = metadata.isTerminating ? "terminating" : "active";
+    if (isDelete === true) this.#ends.push(revision);
     if (before === "terminating") return;
     if (this.#state !== "terminating" && this.#state !== "absent") return;
     if (before !== "absent") {
@@ -90,7 +134,7 @@ export class DeletedNamespace {
     const { since, until, lastRevision, shortfall } = this.#source.replayed;
     const { namespace, prefix } = this.#selection;
     if (shortfall !== undefined && this.#state === "active") {
-      this.shortfall = `${shortfall}. The objects are those of revision ${lastRevision}, so later changes to them are lost`;
+      this.#shortfall = `${shortfall}. The objects are those of revision ${lastRevision}, so later changes to them are lost`;
       return lastRevision + 1;
     }
     const [last, earlier] = this.#beginnings.filter(({ revision }) => revision <= until).reverse();

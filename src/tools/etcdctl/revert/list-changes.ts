@@ -3,7 +3,7 @@ import { isUtf8 } from "node:buffer";
 import { printable, printError, textOf } from "../../cli/index.js";
 import { isEncrypted, metadataOf } from "../../kubernetes/index.js";
 import { reportCoverage, visitChanges } from "./listing.js";
-import type { Run } from "./revert-keys.js";
+import type { Run } from "./run.js";
 import type { TimedEvent } from "./stored-events.js";
 
 const previewLength = 40;

@@ -3,7 +3,8 @@ import { columnsText, printable, printError, textOf } from "../../cli/index.js";
 import { isNamespaceName, metadataOf, namespacePath } from "../../kubernetes/index.js";
 import { SeriesFinder, type Series } from "./deletion-series.js";
 import { reportCoverage, suggestion, visitChanges } from "./listing.js";
-import { keysText, type Run } from "./revert-keys.js";
+import { keysText } from "./revert-keys.js";
+import type { Run } from "./run.js";
 import { kubernetesPrefix } from "./selection.js";
 import type { Coverage } from "./stored-events.js";
 

@@ -1,7 +1,7 @@
 /** What --list-deletions and --list-changes share: reading the changes, and saying what follows from them. */
 import { CommandError, ExitCode, printable, printError } from "../../cli/index.js";
 import type { FlagName } from "./options.js";
-import type { Run } from "./revert-keys.js";
+import type { Run } from "./run.js";
 import { gapsText } from "./source.js";
 import type { Coverage, TimedEvent } from "./stored-events.js";
 

@@ -4,25 +4,12 @@ import { alignKeys, planRevert, type Change, type Hazard, type Plan } from "../.
 import { CommandError, ExitCode, printError } from "../../cli/index.js";
 import { isTerminating } from "../../kubernetes/index.js";
 import { applyPlan, newPlan, printSkipped, showResult } from "../run-plan.js";
-import type { Session } from "../session.js";
 import { deletedKeys } from "./deleted-keys.js";
 import { DeletedNamespace } from "./deleted-namespace.js";
 import { NamespaceReport } from "./namespace-report.js";
-import type { OldRevisions } from "./old-revisions.js";
-import type { Goal, RevertInvocation } from "./options.js";
-import type { Selection } from "./selection.js";
-import type { Source } from "./source.js";
+import type { RevertInvocation } from "./options.js";
+import type { Run } from "./run.js";
 import { undelete } from "./undelete.js";
-
-/** One run of the command. */
-export interface Run {
-  readonly invocation: RevertInvocation;
-  readonly goal: Goal;
-  readonly session: Session;
-  readonly selection: Selection;
-  readonly cluster: OldRevisions;
-  readonly source: Source;
-}
 
 const alternatives: Readonly<Record<Hazard["kind"], string>> = {
   "delete-all": "Check the prefix and the revision.",
@@ -114,7 +101,7 @@ export async function revertKeys(run: Run): Promise<void> {
   if (report !== null) await currentNamespace(run);
 
   const current = new CurrentKeys(run);
-  const namespace = new DeletedNamespace(source, selection, includesLeased);
+  const namespace = new DeletedNamespace(run);
   const onSkip = (key: Uint8Array, why: string): void => {
     plan.counts.skipped++;
     printSkipped(key, why);
@@ -134,7 +121,7 @@ export async function revertKeys(run: Run): Promise<void> {
         "To select one key, add --match '^KEY$'.\n",
     );
   confirm(invocation, plan, hazards);
-  if (namespace.shortfall !== undefined) printError(`Warning: ${namespace.shortfall}.\n`);
+  namespace.printOmissions();
   await finish(run, plan, current.revision);
-  if (namespace.shortfall !== undefined) throw new CommandError(ExitCode.Incomplete);
+  if (namespace.isIncomplete) throw new CommandError(ExitCode.Incomplete);
 }
