@@ -146,7 +146,7 @@ command is interrupted, repeat it.`,
   run: async (invocation) => {
     const { args, flags } = invocation;
     const oldId = memberIdArgument(args);
-    if (flags.abandon) return changeMember(invocation, replacementRpc.Abandon, { ID: oldId }, "kept in");
+    if (flags.abandon) return abandonReplacement(await Session.of(invocation), oldId);
     const peerURLs = peerUrlsOf(flags["peer-urls"]);
     const session = await Session.of(invocation);
     const join = await Join.of(session);
@@ -161,6 +161,18 @@ command is interrupted, repeat it.`,
       print(`\nMember ${padded(oldId)} replaced by ${padded(newId)} in cluster ${padded(header!.clusterId)}\n`);
   },
 });
+
+async function abandonReplacement(session: Session, oldId: bigint): Promise<void> {
+  const { members } = await orFail(session.callOnce(clusterRpc.MemberList, { linearizable: true }));
+  const newId = members.find(({ ID }) => ID === oldId)?.replacedBy;
+  const result = await orFail(session.callOnce(formatted(replacementRpc.Abandon), { ID: oldId }));
+  const cluster = `cluster ${padded(result.response.header?.clusterId ?? 0n)}`;
+  const removal = newId ? `Learner ${padded(newId)} removed from ${cluster}\n` : "";
+  session.display.show({
+    simple: () => `Member ${padded(oldId)} kept in ${cluster}\n${removal}`,
+    ...memberFormatters(session.display, result),
+  });
+}
 
 function showAdded(display: Display, result: Formatted<MemberAddResponse>, name: string, peerUrls: string): void {
   const { header, member } = result.response;

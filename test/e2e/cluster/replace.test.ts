@@ -1,7 +1,7 @@
 /** Tests `etcdctl member replace`: resuming, abandoning and rejecting it, and recovery from the middle of it. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { cp } from "node:fs/promises";
+import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import {
@@ -67,7 +67,10 @@ test("only root replaces a member, one at a time, and can abandon, resume and re
   const list = await etcdctl(old, root, "member", "list");
   assert.match(list, new RegExp(`^${oldId}, started \\(being replaced\\), `, "m"));
   assert.match(list, new RegExp(`^${id}, unstarted \\(replacing ${oldId}\\), `, "m"));
-  assert.match(await etcdctl(old, root, "member", "replace", oldId, "--abandon"), /kept in cluster/);
+  assert.match(
+    await etcdctl(old, root, "member", "replace", oldId, "--abandon"),
+    new RegExp(`kept in cluster.*\\nLearner +${id} removed`),
+  );
   await first.fails(/has been removed/);
   assert.match(await etcdctl(old, root, "member", "list"), soleVoter(old));
 
@@ -161,6 +164,26 @@ test("a joint configuration survives a restart and --force-new-cluster, and is n
   );
   learner.relaunch();
   for (let run = 0; run < 2; run++) assert.match(await etcdctl(added, ...add), /promoted in cluster/);
+});
+
+test("--resume adds the new member after an interrupted replacement has removed the old one", async (t) => {
+  const [cluster, kept, old] = await start(t, [ourCommand(), ourCommand()], ["--strict-reconfig-check=false"]);
+  const oldId = await hexId(old);
+  await cluster.moveLeader(kept);
+  await kept.put("kept", "value");
+  await cluster.remove(old);
+  await rm(old.dataDir, { recursive: true });
+  cluster.members.push(old);
+  const replace = (id: string, ...flags: string[]): ReplaceCommand =>
+    new ReplaceCommand(cluster, id, old, [endpointsFlag([kept]), ...flags]);
+  await replace(oldId).fails(/not found.*add --resume/);
+  await replace("123", "--resume").fails(/member 123 not found/);
+  const resumed = replace(oldId, "--resume");
+  await resumed.launchMember();
+  await resumed.succeeds();
+  await replace(oldId, "--resume").succeeds();
+  assert.match(await etcdctl(kept, "member", "list"), /^(\w+, started, .*, false\n){2}$/);
+  await until(async () => (await etcdctl(old, "get", "kept")) === "kept\nvalue\n", "the new member serves the data");
 });
 
 test("a member is replaced next to a read replica, and its successor gets a snapshot", async (t) => {
