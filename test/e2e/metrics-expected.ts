@@ -31,6 +31,7 @@ export const extensionMetrics: readonly string[] = [
   "etcd_server_withdrawn",
   "etcd_disk_backend_verified_timestamp_seconds",
   "etcd_disk_space_low",
+  "etcd_disk_space_scarce",
   "etcd_network_peer_offline",
   "etcd_ts_build_info",
   "etcd_ts_raft_settings_info",

@@ -224,6 +224,11 @@ export const definitions = {
     isExtension: true,
     help: "1 if the disk is too full for this member to accept writes, 0 otherwise.",
   },
+  etcd_disk_space_scarce: {
+    kind: "gauge",
+    isExtension: true,
+    help: "1 if a volume is so full that writes depend on the space that this member has reserved, 0 otherwise.",
+  },
   etcd_disk_wal_fsync_duration_seconds: {
     kind: "histogram",
     help: "Seconds that one flush of the WAL to disk takes. Every write waits for such a flush on a quorum.",

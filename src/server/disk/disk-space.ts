@@ -108,6 +108,12 @@ export class DiskSpace {
     return this.#isLow;
   }
 
+  /** Whether the free space alone is too little for clients' writes, which then depend on space that is already allocated. */
+  get isScarce(): boolean {
+    const { freeBytes, walFreeBytes } = this.#usage;
+    return Math.min(freeBytes, walFreeBytes) < this.#options.wal.segmentBytes + this.#shares.floorBytes;
+  }
+
   /** Free space on the database's volume at the last poll. */
   get freeBytes(): number {
     return this.#usage.freeBytes;

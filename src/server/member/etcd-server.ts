@@ -314,6 +314,8 @@ async function measureDisk(
   });
   const spaceLow = registry.gauge("etcd_disk_space_low");
   disk.onPoll((isLow) => spaceLow.set(isLow ? 1 : 0));
+  const spaceScarce = registry.gauge("etcd_disk_space_scarce");
+  disk.onPoll(() => spaceScarce.set(disk.isScarce ? 1 : 0));
   await disk.poll();
   return disk;
 }

@@ -13,6 +13,7 @@ import {
   compactRevisionOf,
   dataShareOf,
   largeDataShare,
+  serverOf,
   servingVotersOf,
   type Alarm,
   type ClusterState,
@@ -188,13 +189,17 @@ class Collector {
         load: member.status,
         slowWatchers: await slowWatchers,
       };
-    const [later, load] = await Promise.all([probe!.status(), probe!.load()]);
+    const [later, load, isReplica] = await Promise.all([
+      probe!.status(),
+      probe!.load(),
+      servesAsLearner(member, probe!),
+    ]);
     const lag =
       later.value === undefined ? later : { value: Math.max(0, newest.commitIndex - later.value.raftAppliedIndex) };
-    const isHashed = this.#options.hashes !== false && !member.isLearner;
+    const isHashed = this.#options.hashes !== false && (!member.isLearner || isReplica);
     const hash = later.value === undefined ? later : isHashed ? await probe!.hash(hashRevision) : notRequested;
     const revisionGap = later.value && (await revisionGapOf(probe!, later.value, newest));
-    return { ...member, endpoint, lag, revisionGap, hash, load, slowWatchers: await slowWatchers };
+    return { ...member, endpoint, isReplica, lag, revisionGap, hash, load, slowWatchers: await slowWatchers };
   }
 
   async #leases(responding: readonly Located[]): Promise<ClusterState["leases"]> {
@@ -225,6 +230,11 @@ class Collector {
 function idOf({ status, metrics }: Contact): bigint | null {
   const text = metrics.value?.series("etcd_server_id")[0]?.labels["server_id"] ?? "";
   return status.value?.header?.memberId ?? (/^[\da-f]{1,16}$/.test(text) ? BigInt(`0x${text}`) : null);
+}
+
+/** An etcd-ts learner lists the members only with --serve-as-learner. */
+async function servesAsLearner(member: Omit<Located, "probe">, probe: MemberProbe): Promise<boolean> {
+  return member.isLearner && serverOf(member)?.name !== "etcd" && (await probe.memberList()).value !== undefined;
 }
 
 function endpointOf({ probe, status, metrics }: Contact, list: Observed<MemberListResponse>): EndpointState {

@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Metrics } from "../../client/index.js";
-import { decodeResponseHeader, decodeStatusResponse, type StatusResponse } from "../../proto/index.js";
+import {
+  decodeHashKVResponse,
+  decodeResponseHeader,
+  decodeStatusResponse,
+  type StatusResponse,
+} from "../../proto/index.js";
 import type { Finding } from "./checks/check.js";
 import { diagnose, type CheckResult } from "./diagnose.js";
 import type { ClusterState, MemberState } from "./state.js";
@@ -285,4 +290,64 @@ test("different releases of etcd-ts are a version skew, but etcd next to etcd-ts
     "m1 runs etcd-ts 0.2.0, which reports 3.7.5",
     "m2 runs etcd-ts (unknown release), which reports 3.7.5",
   ]);
+});
+
+const learner = (base: MemberState, more: Partial<MemberState> = {}): MemberState => ({
+  ...base,
+  isLearner: true,
+  ...more,
+});
+
+test("no advice cancels a replacement, or treats its new member as a fault", () => {
+  const voters = [member(1), member(2), { ...silent(3), replacedBy: 4n }];
+  const stages: [MemberState, RegExp][] = [
+    [learner(silent(4), { endpoint: "" }), /^1 member did not.*Do not remove m3.*Start the new member/],
+    [learner(member(4), { lag: { value: 5000 } }), /Wait for the new member/],
+    [learner(silent(4)), /data of m4 is lost, run `etcdctl member replace 3 --abandon`/],
+    [silent(4), /Do not remove m4/],
+  ];
+  for (const [added, expected] of stages) {
+    const text = findingsOf("failure-tolerance", [...voters, added])
+      .map(({ summary, fix }) => summary + fix)
+      .join();
+    assert.match(text, expected);
+    assert.doesNotMatch(text, /member (remove|promote|add)/);
+    assert.deepEqual(findingsOf("lag", [...voters, added]), []);
+  }
+  const [other] = findingsOf("failure-tolerance", [
+    member(1),
+    silent(2),
+    { ...member(3), replacedBy: 4n },
+    learner(member(4)),
+  ]);
+  assert.match(other!.fix, /Complete or abandon the replacement of m3.*member remove 2/);
+});
+
+test("a read replica is not promoted, stopped for a defragmentation, or taken for an upgrade", () => {
+  const replica = learner(member(2, { version: "3.7.5" }, { nodejs_version_info: 1 }), { isReplica: true });
+  const members = [member(1, { version: "3.6.0", dbSize: 3.9e6 }), replica];
+  assert.match(findingsOf("failure-tolerance", members)[0]!.fix, /member add.*--max-learners=2/);
+  assert.doesNotMatch(findingsOf("quota", members)[0]!.fix, /offline/);
+  assert.deepEqual(findingsOf("versions", members), []);
+});
+
+test("consistency says which learners it has not compared", () => {
+  const hash = { value: decodeHashKVResponse(new Uint8Array(0)) };
+  const voters = [1, 2].map((id) => ({ ...member(id), hash }));
+  assert.match(resultOf("consistency", [...voters, learner(member(3))]).reasons[0]!, /without the learner m3/);
+  assert.equal(resultOf("consistency", [...voters, learner(member(3), { isReplica: true })]).status, "skipped");
+});
+
+test("an unfinished downgrade is not reported as an upgrade", () => {
+  const downgradeInfo = { enabled: true, targetVersion: "3.6.0" };
+  const members = ["3.6.4", "3.7.5"].map((version, i) => member(i + 1, { version, downgradeInfo }));
+  const findings = findingsOf("versions", members);
+  assert.deepEqual(headlines(findings), ["warning: A downgrade to 3.6 has not finished"]);
+  assert.match(evidenceOf(findings).join(), /^m2 runs [^,]*$/);
+});
+
+test("the port of the only endpoint is not assessed while that is offline", () => {
+  const port = { url: "http://m1", isTls: false, isLocal: false, isOpen: unknown, peerError: null, certificates: null };
+  const offline: MemberState = { ...silent(1), ports: [{ ...port, kind: "client" }] };
+  assert.equal(resultOf("ports", [offline], { memberListError: "connection refused" }).status, "skipped");
 });

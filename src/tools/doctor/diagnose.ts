@@ -54,6 +54,6 @@ export function diagnose(state: ClusterState, settings: Settings): CheckResult[]
     if (gaps.length > 0) return { name, status: "skipped", findings, reasons: gaps };
     if (pending.length > 0) return { name, status: "pending", findings, reasons: pending };
     if (inapplicable !== null) return { name, status: "not-applicable", findings, reasons: [inapplicable] };
-    return { name, status: "passed", findings, reasons: [] };
+    return { name, status: "passed", findings, reasons: notes.exceptions };
   });
 }

@@ -26,6 +26,7 @@ export {
   isSeenByPeers,
   loadGapsOf,
   loadReportsOf,
+  predecessorOf,
   quotaOf,
   serverOf,
   serverText,

@@ -1,4 +1,5 @@
 /** Doctor's read-only requests to one endpoint. None of them throws, and each has a time limit. */
+import { setTimeout as delay } from "node:timers/promises";
 import { endpointUrl } from "../../platform/base/index.js";
 import {
   clientText,
@@ -8,7 +9,7 @@ import {
   Metrics,
   type EtcdClientOptions,
 } from "../../client/index.js";
-import { ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { ErrFutureRevision, ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   clusterRpc,
   kvRpc,
@@ -25,6 +26,8 @@ import { DeletionSearch } from "./deletion.js";
 import { leakedLeasesMin, type ClusterState, type LeaseSurvey, type Observed } from "./state.js";
 
 const leasesSampled = 32;
+/** Time for a distant read replica to reach a revision that the voters have. */
+const catchUpMs = 1000;
 /** The key that `etcdctl endpoint health` reads. */
 const healthKey = Buffer.from("health");
 
@@ -114,7 +117,13 @@ export class MemberProbe {
   }
 
   hash(revision: number): Promise<Observed<HashKVResponse>> {
-    return observe(this.#call(maintenanceRpc.HashKV, { revision }));
+    const request = (): Promise<HashKVResponse> => this.#call(maintenanceRpc.HashKV, { revision });
+    return observe(
+      request().catch((error: unknown) => {
+        if (error instanceof ErrFutureRevision) return delay(catchUpMs).then(request);
+        throw error;
+      }),
+    );
   }
 
   /** Returns whether a linearizable read completes. Permissions are checked after a quorum has confirmed the read. */

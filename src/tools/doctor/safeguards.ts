@@ -7,6 +7,7 @@ import { missingSpareVoters } from "./checks/consensus.js";
 import { listDeletionsCommand, raiseQuotaStep } from "./checks/space-advice.js";
 import { compactRevisionOf, servingVotersOf, type ClusterState } from "./state.js";
 
+const removal = /etcdctl member (?:remove|replace \w+ --peer-urls)|\breplace the member\b/i;
 const compaction = /etcdctl compact\b|--auto-compaction/;
 
 /** The steps that discard something, and what each discards. */
@@ -20,10 +21,7 @@ const discardingSteps: readonly (readonly [step: RegExp, loss: string])[] = [
     /etcdctl del\b|\bdelete (?:them|the)\b/i,
     "After the next compaction, only a snapshot or backup has the keys that you delete.",
   ],
-  [
-    /etcdctl member remove|\breplace the member\b/i,
-    "A removed member cannot rejoin with its data, so anything that only it holds is lost to the cluster.",
-  ],
+  [removal, "A removed member cannot rejoin with its data, so anything that only it holds is lost to the cluster."],
   [/--force-new-cluster/, "That removes all other members, and loses every write that this member does not have."],
   [/snapshot restore|\brestore a backup\b/i, "A restore loses every write that was made after the backup."],
 ];
@@ -66,9 +64,19 @@ function quorumCaution(state: ClusterState): string {
     : `Bring back ${namesOf(missing)} first if you can: until then, the cluster is unavailable while another voter restarts or is blocked.`;
 }
 
+/** Only one replacement can run at a time, and its new member may start after a rolling restart. */
+function replacementCaution({ members }: ClusterState, fix: string): string {
+  const old = members.find(({ replacedBy }) => replacedBy !== undefined);
+  if (old === undefined) return "";
+  if (removal.test(fix))
+    return `Complete or abandon the replacement of ${old.name} before you remove or replace another member.`;
+  return fix.includes("one at a time with") ? `Any new flag also applies to the member that replaces ${old.name}.` : "";
+}
+
 export function withSafeguards(finding: Finding, state: ClusterState): Finding {
   const discarding = discardingSteps.filter(([step]) => step.test(finding.fix));
   const steps = [
+    replacementCaution(state, finding.fix),
     compaction.test(finding.fix) ? deletionCaution(state) : "",
     discarding.reduce((fix, [step, loss]) => afterSentence(fix, step, loss), finding.fix),
   ];

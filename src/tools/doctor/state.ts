@@ -39,6 +39,8 @@ export interface MemberState {
   /** The member's name, or else its ID or endpoint. */
   readonly name: string;
   readonly isLearner: boolean;
+  /** Whether it is a learner that serves clients, as a read replica or a trial of etcd-ts does. */
+  readonly isReplica?: boolean;
   /** The member that is replacing this one. */
   readonly replacedBy?: bigint;
   /** The endpoint that responded, or else the first that was tried. Empty for a member that has published no client URL. */
@@ -197,6 +199,10 @@ export function serverText(member: Responses): string {
 export function withdrawalOf({ metrics }: Responses): string | undefined {
   return metrics.value?.series("etcd_server_withdrawn").find(({ value }) => value === 1)?.labels["reason"];
 }
+
+/** Returns the member that this one is replacing. */
+export const predecessorOf = ({ members }: ClusterState, { id }: MemberState): MemberState | undefined =>
+  members.find(({ replacedBy }) => replacedBy === id);
 
 export const isUp = ({ status, metrics }: MemberState): boolean =>
   status.value !== undefined || metrics.value !== undefined;

@@ -169,7 +169,7 @@ function textOf(state: ClusterState, results: readonly CheckResult[], verdict: V
     const note =
       reasons.length === 0
         ? ""
-        : `: ${status === "findings" ? "did not examine " : ""}${printable(reasons[0]!)}${more}`;
+        : `${status === "findings" ? ", and partly skipped" : ""}: ${printable(reasons[0]!)}${more}`;
     return `${name.padEnd(nameWidth)}  ${paint(colors[label], label.replace("-", " "))}${note}`;
   });
   if (verdict !== "unreachable") lines.push(...memberLines(state), ...loadLines(state));

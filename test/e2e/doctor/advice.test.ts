@@ -6,12 +6,14 @@ import { programPath } from "../tools/harness.js";
 import { clientScenarios } from "./clients.js";
 import { consensusScenarios } from "./consensus.js";
 import { Incident, type Scenario } from "./incident.js";
+import { membershipScenarios } from "./membership.js";
 import { securityScenarios } from "./security.js";
 import { storageScenarios } from "./storage.js";
 
 const groups = {
   storage: storageScenarios,
   consensus: consensusScenarios,
+  membership: membershipScenarios,
   clients: clientScenarios,
   security: securityScenarios,
 };
@@ -26,6 +28,7 @@ test("every finding has a scenario, which also runs on etcd unless etcd cannot c
     "backup-conflict",
     "backup-late",
     "client-certificate-expiry",
+    "disk-nearly-full",
     "member-diverged",
     "member-quarantined",
     "member-withdrawn",

@@ -16,7 +16,7 @@ import { runProgram } from "../pair.js";
 import { flagsIn, Incident, type Scenario } from "./incident.js";
 
 /** Adds a learner, and promotes it as the next run of doctor advises. */
-async function grow(it: Incident, fix: string): Promise<void> {
+export async function grow(it: Incident, fix: string, flags: readonly string[] = []): Promise<void> {
   const ports = (await freePorts(2)) as [number, number];
   const added = new ClusterMember(`m${ports[0]}`, ports, it.directory, {
     flags: [],
@@ -26,7 +26,7 @@ async function grow(it: Incident, fix: string): Promise<void> {
   await it.paste(fix, /member add/, { NAME: added.name, URL: added.peerUrl });
   await it.write();
   it.members.push(added);
-  await it.launch(added);
+  await it.launch(added, flags);
   const checks = await it.diagnosis((findings) => findings.some((each) => each.fix.includes("promote")));
   await it.paste(checks.flatMap(({ findings }) => findings.map((each) => each.fix)).join(), /promote/);
 }
@@ -92,7 +92,13 @@ export const consensusScenarios: readonly Scenario[] = [
       await it.cure({ "member-unreachable": /restart it/ }, () => it.launch(c));
       for (const { member } of [b, c]) await member!.kill();
       await it.cure({ "no-quorum": /Restart or reconnect/ }, () => it.launch(b));
-      await it.cure({ "member-unreachable": /member remove/ }, async (fix) => {
+      await it.cure({ "member-unreachable": it.isEtcd ? /member remove/ : /member replace/ }, async (fix) => {
+        if (!it.isEtcd) {
+          await rm(c.dataDir, { recursive: true });
+          const command = new ReplaceCommand(it.cluster, /member replace (\w+)/.exec(fix)![1]!, c);
+          await command.launchMember();
+          return command.succeeds();
+        }
         await it.paste(fix);
         it.members.pop();
         await it.cluster.add([it.programs.etcd], { isLearner: true });
@@ -185,6 +191,15 @@ export const consensusScenarios: readonly Scenario[] = [
         await it.roll([], [old]);
         await it.paste(fix);
       });
+    },
+  },
+  {
+    name: "an unfinished downgrade",
+    cures: ["downgrade-in-progress"],
+    async run(it) {
+      await it.start(1);
+      await it.ctl("downgrade enable 3.6");
+      await it.cure({ "downgrade-in-progress": /to etcd 3\.6 / }, (fix) => it.paste(fix));
     },
   },
   {

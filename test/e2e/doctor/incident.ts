@@ -198,7 +198,7 @@ export class Incident {
       checks.every(
         (check, i) =>
           !isAffected(before[i]!) ||
-          (!isAffected(check) && (check.reasons.length === 0 || check.status === "not-applicable")),
+          (!isAffected(check) && (check.reasons.length === 0 || ["passed", "not-applicable"].includes(check.status))),
       ),
     );
     assert.equal(await this.ctl("get /kept/ --prefix --print-value-only"), "kept\n".repeat(this.#writeCount));

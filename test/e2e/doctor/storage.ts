@@ -6,11 +6,11 @@ import { base64, until, type ClusterMember } from "../../support/index.js";
 import { writeUntilOffline } from "../cluster/offline.js";
 import { flagsIn, Incident, type Scenario } from "./incident.js";
 
-const smallQuota = ["--quota-backend-bytes=4000000", "--backend-batch-limit=1"];
+export const smallQuota = ["--quota-backend-bytes=4000000", "--backend-batch-limit=1"];
 const value = base64("v".repeat(50_000));
 
 /** Writes to `keyCount` keys until this many bytes of the database are in use, or NOSPACE is raised. */
-async function fill(member: ClusterMember, keyCount: number, bytes = Infinity): Promise<void> {
+export async function fill(member: ClusterMember, keyCount: number, bytes = Infinity): Promise<void> {
   let i = 0;
   await until(async () => {
     await member.call("KV/Put", { key: base64(`/app/data/${bytes}-${i++ % keyCount}`), value }).catch(() => {});
@@ -165,12 +165,14 @@ export const storageScenarios: readonly Scenario[] = [
   },
   {
     name: "the disk of the only member is full",
-    cures: ["nospace-alarm"],
+    cures: ["disk-nearly-full", "nospace-alarm"],
     isExtension: true,
     isQuick: true,
     async run(it) {
       const [{ disk, name }] = await it.start(1, [], { hasSmallDisk: true });
       if (disk === null) return it.skip("cannot mount a disk on this machine");
+      disk.setFreeSpace(0);
+      await it.cure({ "disk-nearly-full": /Free disk space/ }, () => disk.resize(1000));
       disk.fill();
       await it.cure({ "nospace-alarm": new RegExp(`^Free disk space on ${name},`, "m") }, () => disk.resize(1000));
     },

@@ -13,6 +13,8 @@ export const findingIds = [
   "cluster-unreachable",
   "corrupt-alarm",
   "different-clusters",
+  "disk-nearly-full",
+  "downgrade-in-progress",
   "endpoint-unreachable",
   "even-voters",
   "fragmented",
@@ -80,6 +82,8 @@ export class Notes {
   readonly gaps: string[] = [];
   /** The measurements that a healthy member has yet to take, such as just after a restart or an election. */
   readonly pending: string[] = [];
+  /** What the check cannot examine even in a healthy cluster. */
+  readonly exceptions: string[] = [];
   /** Why there is nothing to check in this cluster, or null. */
   inapplicable: string | null = null;
 

@@ -7,6 +7,7 @@ import {
   isQuarantined,
   isSeenByPeers,
   isUp,
+  predecessorOf,
   serverOf,
   serverText,
   withdrawalOf,
@@ -15,6 +16,7 @@ import {
   type MemberState,
 } from "../state.js";
 import { ageText, counted, metricOf, namesOf, rollingRestart, uptimeMsOf, type Check, type Notes } from "./check.js";
+import { addVoterSteps, learnerRemoval, lostMemberStep, replacementFinding } from "./membership-advice.js";
 
 const lagEntriesMax = 1000;
 const leaderChangesPerHourMax = 3;
@@ -26,6 +28,10 @@ const quorumSizeOf = (members: readonly MemberState[]): number =>
 /** Returns whether a member gave no response, and its peers do not explain that with a divergence or a full disk. */
 const isSilent = (state: ClusterState, member: MemberState): boolean =>
   !isUp(member) && !isOffline(state, member) && divergenceOf(state, member).length === 0;
+
+/** Returns whether a member is the learner of a replacement. */
+const isCatchingUp = (state: ClusterState, member: MemberState): boolean =>
+  member.isLearner && predecessorOf(state, member) !== undefined;
 
 const hasNoLeader = ({ status, metrics }: MemberState): boolean =>
   status.value === undefined ? metrics.value?.get("etcd_server_has_leader") === 0 : status.value.leader === 0n;
@@ -205,8 +211,7 @@ function unreachableFix(state: ClusterState, silent: readonly MemberState[], isQ
   // Only the leader's connections show that a member takes no part in Raft.
   if (!members.some((member) => isLeader(member) && member.metrics.value !== undefined))
     return `${lead} restart it. Whether it reaches the leader is unknown.`;
-  const { id, name } = silent[0]!;
-  return `${lead} restart it. Only if the data of ${name} is lost, run \`etcdctl member remove ${id?.toString(16)}\` and add a new member.`;
+  return `${lead} restart it. ${silent.map((member) => lostMemberStep(state, member)).join(" ")}`;
 }
 
 export const failureTolerance: Check = (state, notes) => {
@@ -215,7 +220,10 @@ export const failureTolerance: Check = (state, notes) => {
   if (memberListError !== null) return notes.skip(`cannot list the members: ${memberListError}`);
   const voters = members.filter(({ isLearner }) => !isLearner);
   const quarantined = members.filter((member) => isQuarantined(state, member));
-  const distant = members.filter((member) => isSilent(state, member) && isSeenByPeers(state, member));
+  // The finding about a replacement covers a new member that has yet to join.
+  const isAwaited = (member: MemberState): boolean => member.endpoint === "" && isCatchingUp(state, member);
+  const unreached = members.filter((member) => isSilent(state, member) && !isAwaited(member));
+  const distant = unreached.filter((member) => isSeenByPeers(state, member));
   notes.reportIfAny({
     id: "member-not-examined",
     severity: "info",
@@ -228,7 +236,7 @@ export const failureTolerance: Check = (state, notes) => {
   );
   const needed = quorumSizeOf(members);
   const tally = `${healthy.length} of ${counted(voters.length, "voter")} seen healthy; a quorum is ${needed}`;
-  const silent = members.filter((member) => isSilent(state, member) && !distant.includes(member));
+  const silent = unreached.filter((member) => !distant.includes(member));
   for (const member of members) if (isUp(member) && member.status.error !== undefined) notes.skip(silenceOf(member));
   const isQuorumLost = !(hasQuorum.value ?? healthy.length >= needed);
   const isAtLimit = healthy.length <= needed;
@@ -267,12 +275,8 @@ export const failureTolerance: Check = (state, notes) => {
   }
   const replaced = members.find(({ replacedBy }) => replacedBy !== undefined);
   // The number of voters is about to change, so advice on it would mislead.
-  if (replaced !== undefined) return reportReplacement(members, replaced, notes);
-  const learner = members.find(({ isLearner }) => isLearner);
-  const fix =
-    learner === undefined
-      ? "Use three or five voters. Run `etcdctl member add NAME --learner --peer-urls=URL` for a new host, start the member, and run doctor again."
-      : `Use three or five voters. Once ${learner.name} has caught up, run \`etcdctl member promote ${learner.id?.toString(16)}\`.`;
+  if (replaced !== undefined) return notes.report(replacementFinding(state, replaced));
+  const fix = `Use three or five voters. ${addVoterSteps(state)}`;
   if (voters.length < 3) {
     const severity = voters.length === 1 ? "info" : "warning";
     notes.report({
@@ -288,24 +292,12 @@ export const failureTolerance: Check = (state, notes) => {
   }
 };
 
-function reportReplacement(members: readonly MemberState[], old: MemberState, notes: Notes): void {
-  const newId = old.replacedBy!.toString(16);
-  const isCatchingUp = members.find(({ id }) => id === old.replacedBy)?.isLearner === true;
-  notes.report({
-    id: "replacement-in-progress",
-    severity: "info",
-    summary: `${old.name} is being replaced by member ${newId}`,
-    evidence: [isCatchingUp ? "the new member is still a learner" : "the new member is a voter"],
-    fix: isCatchingUp
-      ? `Start the new member: the cluster completes the replacement once it has caught up. To abandon it instead, run \`etcdctl member replace ${old.id!.toString(16)} --abandon\`.`
-      : "Keep both members running: the cluster completes the replacement as soon as the old and the new voters each have a quorum.",
-  });
-}
-
 export const lag: Check = (state, notes) => {
   const behind = notes
     .observed(state, (member) => member.lag)
-    .filter(([member, entries]) => entries > lagEntriesMax && !isQuarantined(state, member));
+    .filter(
+      ([member, entries]) => entries > lagEntriesMax && !isQuarantined(state, member) && !isCatchingUp(state, member),
+    );
   notes.reportIfAny({
     id: "member-lagging",
     severity: "warning",
@@ -369,20 +361,31 @@ export const consistency: Check = (state, notes) => {
     ),
     fix,
   });
+  compareHashes(state, notes);
+};
 
-  const voters = state.members.filter(({ isLearner }) => !isLearner);
-  if (voters.length === 1 && state.memberListError === null) {
+function compareHashes(state: ClusterState, notes: Notes): void {
+  const compared = state.members.filter(({ isLearner, isReplica }) => !isLearner || isReplica);
+  if (compared.length <= 1 && state.memberListError === null) {
     notes.inapplicable = "a single voter has no peer to compare with";
     return;
   }
-  const hashes = notes.observed(state, (member) => member.hash, voters);
+  for (const member of state.members)
+    if (!compared.includes(member)) notes.exceptions.push(`without the learner ${member.name}, which reports no hash`);
+  const hashes = notes.observed(state, (member) => member.hash, compared);
   // A hash covers the revisions since the last compaction, so only members that agree on that are comparable.
-  const differs = hashes.some(([, a]) =>
-    hashes.some(([, b]) => a.compactRevision === b.compactRevision && a.hash !== b.hash),
-  );
+  const differing = hashes
+    .filter(([, a]) =>
+      hashes.some(([{ isLearner }, b]) => !isLearner && a.compactRevision === b.compactRevision && a.hash !== b.hash),
+    )
+    .map(([member]) => member);
   if (new Set(hashes.map(([, { compactRevision }]) => compactRevision)).size > 1)
     notes.skip("the members are at different compactions; try again");
-  if (!differs) return;
+  if (differing.length === 0) return;
+  const removals = differing.map((member) => learnerRemoval(state, member));
+  const fix = differing.every(({ isLearner }) => isLearner)
+    ? `No voter differs from another, so move the clients of ${namesOf(differing)} to the voters. Copy its data directory, to find out which side is wrong, and then run ${removals.join(" and ")}.`
+    : divergenceFix;
   notes.report({
     id: "hash-mismatch",
     severity: "critical",
@@ -390,7 +393,7 @@ export const consistency: Check = (state, notes) => {
     evidence: hashes.map(([{ name }, { hash }]) => `${name} has hash ${hash} at revision ${state.hashRevision}`),
     fix,
   });
-};
+}
 
 export const leaderChanges: Check = (state, notes, { electionMs }) => {
   const evidence = notes
@@ -413,9 +416,26 @@ export const leaderChanges: Check = (state, notes, { electionMs }) => {
   });
 };
 
+function reportDowngrade({ members }: ClusterState, targetVersion: string, notes: Notes): void {
+  const target = targetVersion.split(".", 2).join(".");
+  const remaining = members.filter(({ status }) => status.value?.version.startsWith(`${target}.`) !== true);
+  notes.report({
+    id: "downgrade-in-progress",
+    severity: "warning",
+    summary: `A downgrade to ${target} has not finished`,
+    evidence: remaining.map((member) => `${member.name} runs ${serverText(member)}`),
+    fix: `Switch these members to etcd ${target} one at a time, learners included, as docs/migrate.md describes. To keep the newer version instead, run \`etcdctl downgrade cancel\`, and upgrade any member that you have switched.`,
+  });
+}
+
 export const versions: Check = (state, notes) => {
-  const found = notes
-    .observed(state, (member) => member.status)
+  const statuses = notes.observed(state, (member) => member.status);
+  const downgrade = statuses.map(([, { downgradeInfo }]) => downgradeInfo).find((info) => info?.enabled);
+  if (downgrade !== undefined) return reportDowngrade(state, downgrade.targetVersion, notes);
+  // A trial of etcd-ts next to etcd voters is not an upgrade.
+  const isTrial = statuses.every(([member]) => member.isReplica || serverOf(member)?.name === "etcd");
+  const found = statuses
+    .filter(([{ isReplica }]) => !(isTrial && isReplica))
     .map(([member, { version }]) => ({ member, version, server: serverOf(member) }));
   const ours = found.filter(({ server }) => server?.name === "etcd-ts");
   const differ = (values: readonly unknown[]): boolean => new Set(values).size > 1;

@@ -130,7 +130,11 @@ export const ports: Check = (state, notes) => {
     id: "unencrypted-client-port",
     severity: "warning",
     summary: "Client traffic, including passwords, is not encrypted",
-    evidence: urls("client", ({ isTls }) => !isTls).map((url) => `${url} does not use TLS`),
+    // Without a member list or a response, the URL is only what the user has typed.
+    evidence: urls(
+      "client",
+      ({ isTls, isOpen }) => !isTls && (state.memberListError === null || isOpen.error === undefined),
+    ).map((url) => `${url} does not use TLS`),
     fix: "Restart the members one at a time with --cert-file, --key-file and an additional https URL in --listen-client-urls. Move the clients to it, and then advertise and listen on only that URL.",
   });
 };

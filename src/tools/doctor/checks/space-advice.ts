@@ -41,17 +41,17 @@ export function compactCommand({ members }: ClusterState): string | null {
 
 export function defragmentSteps(state: ClusterState): string {
   const members = state.members.filter((member) => !isQuarantined(state, member));
-  const voters = members.filter((member) => isUp(member) && !member.isLearner);
-  const learners = members.filter(({ isLearner, endpoint }) => isLearner && endpoint !== "");
+  const serving = members.filter((member) => isUp(member) && (!member.isLearner || member.isReplica));
+  const learners = members.filter(({ isLearner, isReplica, endpoint }) => isLearner && !isReplica && endpoint !== "");
   const absent = members.filter((member) => !isUp(member) && !member.isLearner);
   const isAdvertised = ({ ports, endpoint }: MemberState): boolean =>
     ports.every(({ kind, url }) => kind === "peer" || url === endpoint);
   const target =
-    voters.length === state.members.length && voters.every(isAdvertised)
+    serving.length === state.members.length && serving.every(isAdvertised)
       ? "--cluster"
-      : `--endpoints=${voters.map(({ endpoint }) => endpoint).join()}`;
+      : `--endpoints=${serving.map(({ endpoint }) => endpoint).join()}`;
   return [
-    voters.length > 0 &&
+    serving.length > 0 &&
       `Run \`etcdctl defrag ${target} ${longTimeout}\`, which blocks etcd members, but not etcd-ts members, one at a time.`,
     learners.length > 0 &&
       `A learner must be defragmented offline: stop ${namesOf(learners)}, run \`etcdutl defrag --data-dir=DIR\` on its data directory, and start it.`,

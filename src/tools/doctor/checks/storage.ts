@@ -10,6 +10,8 @@ import {
   isUp,
   largeDataShare,
   quotaOf,
+  serverOf,
+  servingVotersOf,
   type ClusterState,
   type MemberState,
   type Observed,
@@ -77,6 +79,17 @@ function checkContainment(state: ClusterState, notes: Notes): void {
   });
 }
 
+function checkDisks({ members }: ClusterState, notes: Notes): void {
+  const scarce = members.filter((member) => metricOf(member, "etcd_disk_space_scarce").value === 1);
+  notes.reportIfAny({
+    id: "disk-nearly-full",
+    severity: "critical",
+    summary: "A volume is full or nearly full, so writes depend on the space that the member has reserved",
+    evidence: scarce.map(({ name }) => `${name} has almost no free disk space`),
+    fix: `Free disk space on ${namesOf(scarce)}, or enlarge the volume. Under load, the reserve lasts only seconds.`,
+  });
+}
+
 export const quota: Check = (state, notes) => {
   checkContainment(state, notes);
   const full = notes.observed(state, sizeOf).filter(([, size]) => size.total >= quotaShare.warning * size.quota);
@@ -110,6 +123,7 @@ export const quota: Check = (state, notes) => {
         `No responding member is near its quota. Check the database size and free disk space of ${raisers.join(", ")}.${disarm}`,
     });
   }
+  checkDisks(state, notes);
   const severity = full.some(([, size]) => size.total >= quotaShare.critical * size.quota) ? "critical" : "warning";
   const fix = shrinkSteps(state, fullMembers);
   notes.reportIfAny({ id: "near-quota", severity, summary: "The database is near its quota", evidence, fix });
@@ -219,6 +233,17 @@ export const prefixes: Check = (state, notes) => {
   });
 };
 
+function lateBackupFix(state: ClusterState, leader: MemberState): string {
+  if (serverOf(leader)?.name !== "etcd")
+    return `Set --backup-to on every etcd-ts member, and correct the error that ${leader.name} logs with "failed to back up".`;
+  const successor = servingVotersOf(state).find((member) => metricOf(member, "etcd_backup_late").error === undefined);
+  const step =
+    successor === undefined
+      ? "Save snapshots until the voters run etcd-ts with --backup-to"
+      : `Run \`etcdctl move-leader ${successor.id?.toString(16)} --endpoints=${leader.endpoint}\``;
+  return `Only the leader writes the backup, and ${leader.name} runs etcd, which cannot. ${step}.`;
+}
+
 export const backups: Check = (state, notes) => {
   const configured = notes
     .observed(state, (member) => member.metrics)
@@ -234,7 +259,7 @@ export const backups: Check = (state, notes) => {
     severity: "critical",
     summary: "The backup location holds another cluster, or data that this cluster has lost",
     evidence: flagged("etcd_backup_conflict"),
-    fix: "Check whether the cluster still has its keys. If it has lost them, stop it and restore a backup from that location. Only if its data is what you want, restart the members one at a time with --backup-to at an empty location. Keep the existing backup, which may be the only copy of its data.",
+    fix: "Check whether the cluster still has its keys. If it has lost them, stop it and restore a backup from that location. Only if its data is what you want, restart the etcd-ts members one at a time with --backup-to at an empty location. Keep the existing backup, which may be the only copy of its data.",
   });
   const backupMs = backupMsOf(state);
   const leader = state.members.find((member) => isLeader(member) && member.metrics.value !== undefined);
@@ -246,6 +271,6 @@ export const backups: Check = (state, notes) => {
   if (backupMs === null) notes.pending.push("the leader has not reported a restorable point yet");
   else if (state.nowMs - backupMs > backupAgeMsMax)
     evidence.push(`the newest restorable point is ${ageText(state.nowMs - backupMs)} old`);
-  const fix = `Set --backup-to on every member, and correct the error that ${leader.name} logs with "failed to back up".`;
+  const fix = lateBackupFix(state, leader);
   notes.reportIfAny({ id: "backup-late", severity: "warning", summary: "The backup is out of date", evidence, fix });
 };
