@@ -90,6 +90,11 @@ export interface MemberRow {
   readonly endpoint: string;
   readonly isLearner: boolean;
   readonly error: string | null;
+  /** The program and its release, such as "etcd-ts 0.1.0". Null if the metrics are unavailable. */
+  readonly server: string | null;
+  /** The names of the member that is replacing this one, and of the one that this one is replacing. */
+  readonly replacedBy: string | null;
+  readonly replaces: string | null;
   /** Why the member sends its clients to the other members, or null. */
   readonly withdrawal: string | null;
   readonly isQuarantined: boolean;

@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { bytes } from "../../../src/client/library/index.js";
-import { base64, callAt, etcdBinaries, until } from "../../support/index.js";
+import { base64, callAt, Cluster, etcdBinaries, ourCommand, until } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
+import { hexId, ReplaceCommand, spareMember } from "../cluster/replace-command.js";
 import { checkView, openPage, press, see, show } from "./browser.js";
 import { RunningConsole, startCluster } from "./harness.js";
 import { deploymentKey, objects, putMany, secretKey, seedKubernetes } from "./kubernetes-store.js";
@@ -365,4 +366,17 @@ test(`a prefix with ${keyCount} direct children keeps the page small`, async (t)
     await page.getByRole("link", { name: last, exact: true }).waitFor();
   });
   t.diagnostic(`longest task in the page: ${await page.evaluate("longestTask")} ms`);
+});
+
+test("the table of members shows the server and a replacement", async (t) => {
+  const cluster = await Cluster.start([ourCommand()]);
+  t.after(() => cluster.stop());
+  const old = cluster.members[0]!;
+  const running = await RunningConsole.start(t, { ETCDCTL_ENDPOINTS: `127.0.0.1:${old.clientPort}` });
+  const page = await openPage(t, running.link);
+  await page.getByRole("cell", { name: /^etcd-ts \d/ }).waitFor();
+  const { id } = await new ReplaceCommand(cluster, await hexId(old), await spareMember(cluster)).settings();
+  for (const name of [`Being replaced by ${id}`, `Replacing ${old.name}`])
+    await page.getByRole("cell", { name }).waitFor();
+  await checkView(page, "replacement");
 });

@@ -145,55 +145,64 @@ function QuotaMeter({ status }: { status: NonNullable<MemberRow["status"]> }) {
 function Members({ members }: { members: readonly MemberRow[] }) {
   return (
     <Card title="Members">
-      <Table label="Members" columns={["Name", "Role", "Endpoint", "Version", "#Lag", "#In use", "#Database", "Quota"]}>
-        {members.map(({ id, name, endpoint, isLearner, status, error, withdrawal, isQuarantined, isSeenByPeers }) => (
-          <tr key={name}>
-            <th scope="row" title={id ?? ""}>
-              {name}
-            </th>
-            <td>
-              {isQuarantined ? (
-                <Badge tone="bad" hasDot>
-                  Quarantined
-                </Badge>
-              ) : status === null ? (
-                <Badge tone={isSeenByPeers ? "plain" : "bad"} hasDot>
-                  {isSeenByPeers ? "Seen by peers" : "No status"}
-                </Badge>
-              ) : (
-                <Badge tone={status.isLeader ? "info" : "plain"}>
-                  {status.isLeader ? "Leader" : isLearner ? "Learner" : "Follower"}
-                </Badge>
-              )}{" "}
-              {withdrawal !== null && <Badge tone="warn">Withdrawn: {withdrawal}</Badge>}
-            </td>
-            <td class="mono muted">{endpoint}</td>
-            {status === null ? (
-              <td colSpan={5} class="muted wrap">
-                {error}
-              </td>
-            ) : (
-              <>
-                <td>{status.version}</td>
-                <td class="number" title="Committed entries that the member has yet to apply">
-                  {status.lag === null ? "Unknown" : numberText(status.lag)}
-                </td>
-                <td class="number">{sizeText(status.dbBytesInUse)}</td>
-                <td class="number">{sizeText(status.dbBytes)}</td>
-                <td>
-                  {status.quotaBytes === null ? (
-                    "None known"
-                  ) : (
-                    <span class="gauge">
-                      <QuotaMeter status={status} /> {percentText(shareOf(status))}
-                    </span>
-                  )}
-                </td>
-              </>
-            )}
-          </tr>
+      <Table label="Members" columns={["Name", "Role", "Endpoint", "Server", "#Lag", "#In use", "#Database", "Quota"]}>
+        {members.map((member) => (
+          <Member key={member.name} member={member} />
         ))}
       </Table>
     </Card>
+  );
+}
+
+function Member({ member }: { member: MemberRow }) {
+  const { id, name, endpoint, isLearner, status, error, withdrawal, isQuarantined, isSeenByPeers } = member;
+  return (
+    <tr>
+      <th scope="row" title={id ?? ""}>
+        {name}
+      </th>
+      <td>
+        {isQuarantined ? (
+          <Badge tone="bad" hasDot>
+            Quarantined
+          </Badge>
+        ) : status === null ? (
+          <Badge tone={isSeenByPeers ? "plain" : "bad"} hasDot>
+            {isSeenByPeers ? "Seen by peers" : "No status"}
+          </Badge>
+        ) : (
+          <Badge tone={status.isLeader ? "info" : "plain"}>
+            {status.isLeader ? "Leader" : isLearner ? "Learner" : "Follower"}
+          </Badge>
+        )}{" "}
+        {withdrawal !== null && <Badge tone="warn">Withdrawn: {withdrawal}</Badge>}{" "}
+        {member.replacedBy !== null && <Badge tone="warn">Being replaced by {member.replacedBy}</Badge>}
+        {member.replaces !== null && <Badge tone="info">Replacing {member.replaces}</Badge>}
+      </td>
+      <td class="mono muted">{endpoint}</td>
+      {status === null ? (
+        <td colSpan={5} class="muted wrap">
+          {error}
+        </td>
+      ) : (
+        <>
+          <td title={`Reports etcd version ${status.version}`}>{member.server ?? status.version}</td>
+          <td class="number" title="Committed entries that the member has yet to apply">
+            {status.lag === null ? "Unknown" : numberText(status.lag)}
+          </td>
+          <td class="number">{sizeText(status.dbBytesInUse)}</td>
+          <td class="number">{sizeText(status.dbBytes)}</td>
+          <td>
+            {status.quotaBytes === null ? (
+              "None known"
+            ) : (
+              <span class="gauge">
+                <QuotaMeter status={status} /> {percentText(shareOf(status))}
+              </span>
+            )}
+          </td>
+        </>
+      )}
+    </tr>
   );
 }
