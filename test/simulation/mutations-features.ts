@@ -86,6 +86,8 @@ export const featureMutations: readonly Mutation[] = [
     name: "a replacement in place cannot continue after the removal",
     rule: "an interrupted command can be repeated",
     edits: [edit("tools/etcdctl/member-join", " || request.inPlace", "")],
+    // In the simulation, the leader adds the successor by itself.
+    test: { file: "test/e2e/cluster/replace", name: "adds the new member after an interrupted replacement" },
   },
   {
     name: "a repeated --promote adds its learner again",

@@ -105,7 +105,7 @@ export class Cluster implements TimeoutErrorSource {
     this.replacements = new Replacements({ ...common, confChanges: this.#confChanges, reconfiguration });
     this.versions = new ClusterVersions({ ...common, barriers, downgradeCheckMs: config.downgradeCheckTime });
     this.downgrades = new Downgrades({ ...common, barriers });
-    this.#vacancy = new Vacancy(common);
+    this.#vacancy = new Vacancy({ ...common, replacements: this.replacements });
     for (const [index, change] of confChangesIn(batches, options.raft.node.appliedIndex)) {
       if (change.type === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(index, change.nodeId);
       this.#vacancy.changed(change);

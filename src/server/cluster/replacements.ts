@@ -102,7 +102,7 @@ export class Replacements {
       this.#replaceInPlace(oldId, learner, done);
       return noopCancel;
     }
-    const context = formatContext(learner, { replaces: oldId, maxLearners: this.#learnersMax });
+    const context = formatContext(learner, { replaces: oldId, maxLearners: this.learnersMax });
     const change = { type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate };
     return confChanges.propose(change, (outcome) => {
       if (outcome.error !== null || this.#successorOf(oldId, learner.peerURLs) !== undefined) return done(outcome);
@@ -120,12 +120,12 @@ export class Replacements {
       else done(outcome);
     };
     // See `Vacancy`.
-    const context = formatContext(learner, { replaces: oldId, maxLearners: this.#learnersMax });
+    const context = formatContext(learner, { replaces: oldId, maxLearners: this.learnersMax });
     this.#options.reconfiguration.remove(oldId, add, this.#areConditionsObserved ? context : undefined);
   }
 
   #addLearner(learner: Member, done: ConfChangeDone): void {
-    this.#options.reconfiguration.addMember(learner, this.#learnersMax, done);
+    this.#options.reconfiguration.addMember(learner, this.learnersMax, done);
   }
 
   /** Unlike an addition, this needs no spare voter, because the size of a quorum stays the same. */
@@ -150,7 +150,7 @@ export class Replacements {
    * The limit for a learner that takes a voter's place. Read replicas must not prevent such a repair. A peer that is down
    * need not observe the limit, because the entry is then truncated from the Raft log.
    */
-  get #learnersMax(): number {
+  get learnersMax(): number {
     const { learnersMax, view } = this.#options;
     if (!this.#areConditionsObserved) return learnersMax;
     // Every voter could be replaced at once, so the limit cannot reject one of two members that rejoin together.
@@ -163,7 +163,7 @@ export class Replacements {
   }
 
   get #hasRoom(): boolean {
-    return this.#options.view.learnerCount < this.#learnersMax;
+    return this.#options.view.learnerCount < this.learnersMax;
   }
 
   #isRunning(id: bigint): boolean {

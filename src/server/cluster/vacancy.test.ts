@@ -18,20 +18,36 @@ function harness() {
   };
   const raft = { isLeader: true, isInstalling: false, node: { propose } };
   const view = { members: new Map<bigint, Member>(), removed: new Set([3n]) };
-  const vacancy = new Vacancy({ view, raft, requests: { flush: () => {} }, electionMs: 1000, nowMs: () => now });
+  const replacements = { learnersMax: 4 };
+  const vacancy = new Vacancy({
+    view,
+    raft,
+    replacements,
+    requests: { flush: () => {} },
+    electionMs: 1000,
+    nowMs: () => now,
+  });
   vacancy.changed({ nodeId: 3n, context: { ...context, replaces: 3n } });
   const proposedAfter = (ms: number): ConfChange[] => {
     now += ms;
     vacancy.tick();
     return proposed.splice(0);
   };
-  return { vacancy, raft, view, proposedAfter };
+  return { vacancy, raft, view, replacements, proposedAfter };
 }
 
 test("the leader adds the successor if the proposer of the removal does not, and retries", () => {
   const { proposedAfter } = harness();
   const addition = { id: 0n, type: ConfChangeType.AddLearnerNode, nodeId: 4n, context };
   assert.deepEqual([2900, 100, 2900, 100].map(proposedAfter), [[], [addition], [], [addition]]);
+});
+
+test("observes --max-learners once an etcd member has returned", () => {
+  const { view, replacements, proposedAfter } = harness();
+  view.members.set(5n, { ...member, id: 5n, peerURLs: ["http://replica:1"] });
+  assert.equal(proposedAfter(3000).length, 1);
+  replacements.learnersMax = 1;
+  assert.deepEqual(proposedAfter(3000), []);
 });
 
 test("adds no successor on a follower, after another change or a snapshot, or if its URL is taken", () => {

@@ -12,6 +12,7 @@ import { formatContext, validateConfChange, type ConfChange } from "../../state/
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
 import type { ClusterView } from "./cluster-view.js";
+import type { Replacements } from "./replacements.js";
 
 /** Election timeouts that the proposer gets to add the successor itself, and that pass between two attempts. */
 const graceTimeouts = 3;
@@ -20,6 +21,7 @@ interface VacancyOptions {
   readonly view: Pick<ClusterView, "members" | "removed">;
   readonly raft: Pick<RaftLoop, "isLeader" | "isInstalling"> & { readonly node: Pick<RaftNode, "propose"> };
   readonly requests: Pick<Requests, "flush">;
+  readonly replacements: Pick<Replacements, "learnersMax">;
   readonly electionMs: number;
   readonly nowMs: () => number;
 }
@@ -41,13 +43,16 @@ export class Vacancy {
   }
 
   tick(): void {
-    const { view, raft, requests, electionMs, nowMs } = this.#options;
+    const { view, raft, requests, replacements, electionMs, nowMs } = this.#options;
     if (this.#context === null || !raft.isLeader || raft.isInstalling) return;
     if (nowMs() - this.#sinceMs < graceTimeouts * electionMs) return;
     this.#sinceMs = nowMs();
-    const { member, maxLearners = 1 } = this.#context;
+    const { member } = this.#context;
+    // An etcd member may have returned since the removal, and would reject the limit that was chosen then.
+    const maxLearners = replacements.learnersMax;
     const addition = { id: 0n, type: ConfChangeType.AddLearnerNode, nodeId: member.id };
-    if (validateConfChange(view, { ...addition, context: this.#context }, maxLearners) !== null) return;
+    if (validateConfChange(view, { ...addition, context: { ...this.#context, maxLearners } }, maxLearners) !== null)
+      return;
     const data = encodeRaftConfChange({ ...addition, context: formatContext(member, { maxLearners }) });
     // Raft refuses this while another change is pending.
     raft.node.propose(EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data }));
