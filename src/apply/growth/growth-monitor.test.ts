@@ -14,8 +14,10 @@ const yieldNow = (): Promise<void> => Promise.resolve();
 type Step = readonly [prefix: string, puts: number, keys?: number, bytes?: number] | "compact";
 
 /** Returns the prefix and the others' percentage, on which a monitor that has seen every step and a new one must agree. */
-async function verdictAfter(steps: readonly Step[]): Promise<[string | undefined, number]> {
-  const backend = new MemoryBackend();
+async function verdictAfter(
+  steps: readonly Step[],
+  backend = new MemoryBackend(),
+): Promise<[string | undefined, number]> {
   const store = await MvccStore.open({ backend, yield: yieldNow, crc32c });
   const options = { store, backend, quotaBytes, compactor: { isRunning: false }, yield: yieldNow };
   const witness = new GrowthMonitor(options);
@@ -67,3 +69,11 @@ for (const [situation, steps, ...expected] of table)
   test(`${situation}: ${expected[0] ?? "no prefix"} is responsible, also after a restart`, async () => {
     assert.deepEqual(await verdictAfter(steps), expected);
   });
+
+test("old data that compresses well is not blamed for a flood", async (t) => {
+  const backend = new MemoryBackend();
+  const sizes = backend.sizes.bind(backend);
+  t.mock.method(backend, "sizes", () => ({ ...sizes(), inUse: Math.max(0, sizes().inUse - 3 * quotaBytes) }));
+  // prettier-ignore
+  assert.deepEqual(await verdictAfter([["/b/", 370], ["/a/", 31]], backend), ["/a/", 0]);
+});

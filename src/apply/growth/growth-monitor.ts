@@ -88,7 +88,7 @@ export class GrowthMonitor {
     const { samples, bytesPerSample } = this.#sampled;
     // The samples before `end` fill the quota. Later ones are in the reserve, and must not shift the blame.
     const end = Math.min(samples.length, Math.round((Math.min(1, quotaBytes / inUse) * packed) / bytesPerSample));
-    const start = end - Math.ceil(newestShare * Math.max(end, quotaBytes / bytesPerSample));
+    const start = end - Math.ceil((newestShare * quotaBytes) / bytesPerSample);
     // Something other than keys takes the space, such as leases.
     if (start < 0) return unknownCause;
     const newestOf = (ordered: readonly Sample[]): ResponsiblePrefix | null =>
