@@ -18,6 +18,7 @@ import { crc32c, Mailbox } from "../../platform/native/index.js";
 import type { RecordListener } from "../../storage/mvcc/index.js";
 import { copyFile, databaseBytes } from "../../storage/snap/index.js";
 import { quotaFor } from "../disk/new-data-dir.js";
+import { requireSpaceToCopy } from "../disk/staging-space.js";
 import { writeBoltFile } from "../offline/to-etcd.js";
 
 const mailboxBytes = bufferBytes("replayMailbox");
@@ -48,8 +49,8 @@ interface BuiltDatabase {
 }
 
 /**
- * Builds a database from a backup's snapshot and entries. Its methods throw `BackupError`, `SnapshotFileError` or
- * `BoltError`.
+ * Builds a database from a backup's snapshot and entries. Its methods throw `BackupError`, `RestoreError`,
+ * `SnapshotFileError` or `BoltError`.
  */
 export class BackupStateBuilder implements StateBuilder {
   readonly #directory: string;
@@ -136,6 +137,7 @@ export class BackupStateBuilder implements StateBuilder {
     const fileBytes = databaseBytes(path);
     const file = BoltFile.open(path, fileBytes);
     try {
+      requireSpaceToCopy(file, this.#directory);
       const onProgress = (bytes: number): void => this.#onProgress?.(bytes, fileBytes);
       const { into } = await copyFile({
         from: file,

@@ -32,15 +32,19 @@ export function requireSpace(staging: DataDirs, databaseBytes: number): void {
   const [snapDir, walDir] = [dirname(staging.dataDir), dirname(staging.walDir)];
   const walBytes = walSegments * volumeShares(volumeSpaceSync(walDir).volumeBytes).segmentBytes;
   const isOneVolume = statSync(snapDir).dev === statSync(walDir).dev;
-  const needs = [
-    [snapDir, emptyDatabaseBytes + databaseBytes + (isOneVolume ? walBytes : 0)],
-    [walDir, walBytes],
-  ] as const;
-  for (const [directory, needed] of needs) {
-    const { freeBytes } = volumeSpaceSync(directory);
-    if (freeBytes >= needed) continue;
-    throw new RestoreError(
-      `not enough disk space: at least ${bytesText(needed)} are needed in ${directory}, ${bytesText(freeBytes)} are free`,
-    );
-  }
+  requireFreeBytes(snapDir, emptyDatabaseBytes + databaseBytes + (isOneVolume ? walBytes : 0));
+  requireFreeBytes(walDir, walBytes);
+}
+
+/** Throws `RestoreError` unless `directory` has space for the database that is built from a file. */
+export function requireSpaceToCopy(file: BoltFile, directory: string): void {
+  requireFreeBytes(directory, emptyDatabaseBytes + environmentBytesOf(file, volumeSpaceSync(directory).freeBytes));
+}
+
+function requireFreeBytes(directory: string, needed: number): void {
+  const { freeBytes } = volumeSpaceSync(directory);
+  if (freeBytes >= needed) return;
+  throw new RestoreError(
+    `not enough disk space: at least ${bytesText(needed)} are needed in ${directory}, ${bytesText(freeBytes)} are free`,
+  );
 }
