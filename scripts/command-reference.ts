@@ -1,4 +1,5 @@
 /** Generates the sections of docs/commands.md from the definitions that also produce the help pages. */
+import { etcdBenchUsage } from "../bench/load/options.js";
 import { FlagSet, type Command, type Flags } from "../src/tools/cli/index.js";
 import { etcdctl } from "../src/tools/etcdctl/index.js";
 import { etcdutl } from "../src/tools/etcdutl/index.js";
@@ -57,5 +58,6 @@ export function commandReference(): string {
     throw new Error("the reference runs no proxy");
   };
   const etcd = proxies({ commandLine: [], openLogger: unused, ready: unused, stopped: Promise.resolve() });
-  return `${[etcdctl(), etcdutl(), etcd].flatMap(paragraphs).filter(Boolean).join("\n\n")}\n`;
+  const tools = [etcdctl(), etcdutl(), etcd].flatMap(paragraphs).filter(Boolean);
+  return `${[...tools, "## etcd-bench", fenced(etcdBenchUsage)].join("\n\n")}\n`;
 }

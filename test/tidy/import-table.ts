@@ -235,7 +235,7 @@ export const layerOrder: Readonly<Record<string, readonly string[]>> = {
  * own output. The list of served RPCs is needed only to generate the docs, so it is not exported. The console
  * converts keys as the client library does, without making that a public API.
  * The index.ts of src/testing is a public API, so it does not export the flags of local members. The simulation runs
- * etcdctl's membership commands without loading its other commands.
+ * etcdctl's membership commands without loading its other commands. The command reference includes etcd-bench's help.
  */
 export const allowedDeepImports: ReadonlySet<string> = new Set([
   "scripts/cluster.ts → src/testing/member-flags.ts",
@@ -245,6 +245,7 @@ export const allowedDeepImports: ReadonlySet<string> = new Set([
   "scripts/proto/decoder.ts → src/proto/descriptor.ts",
   "scripts/proto/encoder.ts → src/proto/wire.ts",
   "scripts/proto/plan.ts → src/proto/descriptor.ts",
+  "scripts/command-reference.ts → bench/load/options.ts",
   "scripts/generate-docs.ts → src/api/grpc/methods.ts",
   "src/tools/console/api/keys.ts → src/client/library/keys.ts",
   "src/tools/console/api/revert-prefix.ts → src/client/library/keys.ts",

@@ -144,13 +144,16 @@ async function loadTestAndTune(site: Site, t: TestContext): Promise<void> {
   // The exit status depends on the speed of the disk.
   assert.match(await site.run(1, `${checkDisk.trim()} || true`), /verdict/i);
   const [bench = "", restart = ""] = await bareMetal("Load-test and tune");
-  const report = await site.run(1, bench);
+  const report = await site.run(1, bench, "test -s before.html");
   t.diagnostic(report);
   const settings = report.match(/(?<=^ *)ETCD_\w+=\w+$/gm) ?? [];
   for (const name of ["HEARTBEAT_INTERVAL", "ELECTION_TIMEOUT", "SNAPSHOT_COUNT"])
     assert.match(settings.join(), new RegExp(name));
+  const first = /^Change --(\S+) on all members first/m.exec(report)?.[1]!.toUpperCase().replace("-", "_");
+  const rounds = first === undefined ? [settings] : [settings.filter((each) => each.includes(first)), settings];
+  for (const lines of rounds)
+    for (const host of hosts) await site.run(host, `echo '${lines.join("\n")}' >> /etc/default/etcd`, restart);
   for (const host of hosts) {
-    await site.run(host, `echo '${settings.join("\n")}' >> /etc/default/etcd`, restart);
     const variables = (await site.run(host, "cat /proc/$(pgrep -o -u etcd)/environ")).split("\0");
     for (const setting of settings) assert.ok(variables.includes(setting), setting);
   }
