@@ -23,6 +23,8 @@ pub mod protobuf;
 pub mod queue;
 mod sync;
 pub mod sys;
+#[cfg(test)]
+mod testing;
 pub mod tls;
 pub mod wal;
 mod xorshift;

@@ -362,6 +362,7 @@ pub fn write_some(socket: &mut impl Write, bytes: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::wait_for;
     use std::net::TcpStream;
 
     fn listener(host: &str) -> Listener {
@@ -374,12 +375,10 @@ mod tests {
 
     /// Spins until the pending connection has been accepted.
     fn accept(listener: &Listener) -> (Socket, String) {
-        loop {
-            match listener.accept() {
-                Ok(accepted) => return accepted,
-                Err(error) => assert_eq!(error.kind(), io::ErrorKind::WouldBlock),
-            }
-        }
+        wait_for(|| match listener.accept() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+            accepted => Some(accepted.expect("accept")),
+        })
     }
 
     #[cfg(target_os = "linux")]

@@ -5,6 +5,7 @@ use super::config::{TlsConfig, TlsSettings};
 use super::stream::{HandshakeProgress, TlsStream};
 use super::verifier::Verifier;
 use crate::edge::socket::Socket;
+use crate::testing::{wait_for, wait_until};
 use crate::tls::x509::{Certificate, RevokedSerials};
 use rustls::crypto::{SupportedKxGroup, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
@@ -86,21 +87,17 @@ fn connected_with_groups<T: Send + 'static>(
         client.write_all(b"hello").expect("write");
         run(client)
     });
-    while stream.handshake().expect("a handshake") != HandshakeProgress::Done {
-        std::thread::yield_now();
-    }
+    wait_until(|| stream.handshake().expect("a handshake") == HandshakeProgress::Done);
     (stream, thread)
 }
 
 /// Waits for data and reads it.
+#[track_caller]
 fn read(stream: &mut TlsStream, into: &mut [u8]) -> usize {
-    loop {
-        match stream.read(into) {
-            Ok(count) => return count,
-            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
-        }
-        std::thread::yield_now();
-    }
+    wait_for(|| match stream.read(into) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+        read => Some(read.expect("read")),
+    })
 }
 
 #[test]
@@ -156,6 +153,7 @@ fn a_short_read_means_the_socket_is_drained() {
     let mut buffer = vec![0; 30_000];
     while all.len() < 1_000_005 {
         let count = read(&mut stream, &mut buffer);
+        assert_ne!(count, 0, "the client closed early");
         all.extend_from_slice(&buffer[..count]);
     }
     assert_eq!(&all[..5], b"hello");

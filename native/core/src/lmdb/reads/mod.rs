@@ -86,9 +86,10 @@ struct Task {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Priority {
     Normal,
-    Batch,
     Background,
     LowUntilStarved,
+    /// Takes over from `LowUntilStarved`. These are separate threads, because a thread cannot regain its priority.
+    Promoted,
 }
 
 struct ThreadPool {
@@ -96,32 +97,28 @@ struct ThreadPool {
     target_size: fn() -> usize,
     priority: Priority,
     count: AtomicUsize,
-    tasks: Mutex<VecDeque<Task>>,
+    promoted_count: AtomicUsize,
+    queue: Mutex<Queue>,
     task_available: Condvar,
+    promoted_task_available: Condvar,
+}
+
+/// Threads of both priorities share one queue, so that tasks start in order. A `Slice` that overtook an earlier one
+/// could block the thread which that one needs.
+struct Queue {
+    tasks: VecDeque<Task>,
+    /// While this is set, only the promoted threads take tasks. The first task that is added later clears it.
+    promoted_until: Option<Instant>,
 }
 
 static READERS: ThreadPool = ThreadPool::new("read", thread_count, Priority::LowUntilStarved);
-/// Separate threads, because a thread cannot regain its priority.
-static PROMOTED_READERS: ThreadPool = ThreadPool::new("read-normal", thread_count, Priority::Batch);
-static PROMOTED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 static PREFETCHERS: ThreadPool = ThreadPool::new("fetch", || PREFETCH_THREADS, Priority::Normal);
 static SHORT_READERS: ThreadPool = ThreadPool::new("read-short", thread_count, Priority::Normal);
 static BACKGROUND: ThreadPool = ThreadPool::new("read-background", || 1, Priority::Background);
 
 /// Queues a read. On completion, `completions` receives `number` and the result.
 pub fn submit(read: Box<dyn Read>, number: u32, completions: Arc<Mailbox>) {
-    // Threads inherit their creator's priority, so a low-priority thread must not start these.
-    PROMOTED_READERS.ensure_started();
-    let threads = if is_promoted() {
-        &PROMOTED_READERS
-    } else {
-        &READERS
-    };
-    threads.submit(Task::new(read, number, completions));
-}
-
-fn is_promoted() -> bool {
-    lock(&PROMOTED_UNTIL).is_some_and(|until| Instant::now() < until)
+    READERS.submit(Task::new(read, number, completions));
 }
 
 /// Queues a read for a compaction or a periodic check. Completion is reported as for `submit`.
@@ -151,8 +148,13 @@ impl ThreadPool {
             target_size,
             priority,
             count: AtomicUsize::new(0),
-            tasks: Mutex::new(VecDeque::new()),
+            promoted_count: AtomicUsize::new(0),
+            queue: Mutex::new(Queue {
+                tasks: VecDeque::new(),
+                promoted_until: None,
+            }),
             task_available: Condvar::new(),
+            promoted_task_available: Condvar::new(),
         }
     }
 
@@ -166,48 +168,57 @@ impl ThreadPool {
 
     fn ensure_started(&'static self) {
         if self.count.load(Relaxed) == 0 {
-            self.count.store(self.start(), Relaxed);
+            self.count
+                .store(self.start(self.name, self.priority), Relaxed);
+        }
+        // Threads inherit their creator's priority, so a starved thread could not start these.
+        if self.priority == Priority::LowUntilStarved && self.promoted_count.load(Relaxed) == 0 {
+            let count = self.start(&format!("{}-normal", self.name), Priority::Promoted);
+            self.promoted_count.store(count, Relaxed);
         }
     }
 
-    /// Runs tasks at low priority, and moves them to `PROMOTED_READERS` while that starves them.
+    /// Runs tasks at low priority, and leaves them to the promoted threads while that starves them.
     fn work_at_low_priority(&self) -> ! {
         priority::lower_priority(NICENESS);
         let mut meter = StarvationMeter::default();
         let mut idle_since = Instant::now();
         loop {
-            let task = self.next();
+            let task = self.next(Priority::LowUntilStarved);
             let runnable_since = task.queued_at.max(idle_since);
-            if is_promoted() && PROMOTED_READERS.count.load(Relaxed) > 0 {
-                PROMOTED_READERS.add(task);
-            } else {
-                task.run(self);
-            }
+            task.run(self);
             idle_since = Instant::now();
             if meter.record(idle_since - runnable_since) {
-                *lock(&PROMOTED_UNTIL) = Some(idle_since + PROMOTION);
+                self.promote(idle_since + PROMOTION);
             }
         }
     }
 
+    fn promote(&self, until: Instant) {
+        if self.promoted_count.load(Relaxed) > 0 {
+            lock(&self.queue).promoted_until = Some(until);
+            self.promoted_task_available.notify_all();
+        }
+    }
+
     /// Returns the number of threads that were started.
-    fn start(&'static self) -> usize {
+    fn start(&'static self, name: &str, priority: Priority) -> usize {
         let target_size = (self.target_size)();
         for number in 1..=target_size {
             let work = move || {
-                if self.priority != Priority::Normal {
+                if priority != Priority::Normal {
                     priority::schedule_as_batch(0);
                 }
-                match self.priority {
-                    Priority::Normal | Priority::Batch => {}
+                match priority {
+                    Priority::Normal | Priority::Promoted => {}
                     Priority::Background => priority::lower_priority(BACKGROUND_NICENESS),
                     Priority::LowUntilStarved => self.work_at_low_priority(),
                 }
                 loop {
-                    self.next().run(self);
+                    self.next(priority).run(self);
                 }
             };
-            let name = format!("{}-{number}", self.name);
+            let name = format!("{name}-{number}");
             if thread::Builder::new().name(name).spawn(work).is_err() {
                 return number - 1;
             }
@@ -216,25 +227,46 @@ impl ThreadPool {
     }
 
     fn add(&self, task: Task) {
-        lock(&self.tasks).push_back(task);
-        self.task_available.notify_one();
+        let mut queue = lock(&self.queue);
+        let expired = queue
+            .promoted_until
+            .take_if(|until| *until <= Instant::now());
+        let is_promoted = queue.promoted_until.is_some();
+        queue.tasks.push_back(task);
+        drop(queue);
+        if expired.is_some() {
+            self.task_available.notify_all();
+        } else {
+            self.condvar(is_promoted).notify_one();
+        }
+    }
+
+    fn condvar(&self, is_promoted: bool) -> &Condvar {
+        if is_promoted {
+            &self.promoted_task_available
+        } else {
+            &self.task_available
+        }
     }
 
     fn run_all(&self) {
         loop {
-            let task = lock(&self.tasks).pop_front();
+            let task = lock(&self.queue).tasks.pop_front();
             let Some(task) = task else { return };
             task.run(self);
         }
     }
 
-    fn next(&self) -> Task {
-        let mut tasks = lock(&self.tasks);
+    fn next(&self, priority: Priority) -> Task {
+        let is_promoted = priority == Priority::Promoted;
+        let mut queue = lock(&self.queue);
         loop {
-            if let Some(task) = tasks.pop_front() {
+            if queue.promoted_until.is_some() == is_promoted
+                && let Some(task) = queue.tasks.pop_front()
+            {
                 return task;
             }
-            tasks = wait(&self.task_available, tasks);
+            queue = wait(self.condvar(is_promoted), queue);
         }
     }
 }
@@ -272,7 +304,8 @@ impl Task {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
-    use std::sync::mpsc::{Sender, channel};
+    use crate::testing::TIMEOUT;
+    use std::sync::mpsc::{Receiver, Sender, channel};
 
     /// Makes no progress at low priority, like a read on a busy host.
     struct Starving {
@@ -299,8 +332,51 @@ mod tests {
             ended,
         };
         submit(Box::new(read), 0, Mailbox::open(64));
-        end.recv_timeout(Duration::from_secs(300))
-            .expect("the read ends");
+        end.recv_timeout(TIMEOUT).expect("the read ends");
+    }
+
+    /// Reports its number, and occupies its thread until the sender of `end` is dropped.
+    struct Blocking {
+        number: u32,
+        started: Sender<u32>,
+        end: Receiver<()>,
+    }
+
+    impl Read for Blocking {
+        fn read(&self) -> Result<ReadStep, CorruptRecord> {
+            self.started.send(self.number).expect("the test waits");
+            let _ = self.end.recv();
+            Ok(ReadStep::Detached)
+        }
+    }
+
+    #[test]
+    fn reads_start_in_order_when_a_promotion_begins_or_ends() {
+        static BEGINS: ThreadPool = ThreadPool::new("begins", || 1, Priority::LowUntilStarved);
+        static ENDS: ThreadPool = ThreadPool::new("ends", || 1, Priority::LowUntilStarved);
+        let later = Instant::now() + 10 * TIMEOUT;
+        ENDS.ensure_started();
+        ENDS.promote(later);
+        for (pool, promoted_until) in [(&BEGINS, later), (&ENDS, Instant::now())] {
+            let (started, starts) = channel();
+            let submit = |number| {
+                let (started, (hold, end)) = (started.clone(), channel());
+                let read = Box::new(Blocking {
+                    number,
+                    started,
+                    end,
+                });
+                pool.submit(Task::new(read, number, Mailbox::open(64)));
+                hold
+            };
+            let (first, second) = (submit(1), submit(2));
+            assert_eq!(starts.recv_timeout(TIMEOUT), Ok(1));
+            pool.promote(promoted_until);
+            submit(3);
+            assert_eq!(starts.recv_timeout(TIMEOUT), Ok(2));
+            drop((first, second));
+            assert_eq!(starts.recv_timeout(TIMEOUT), Ok(3));
+        }
     }
 
     struct NicenessProbe(Sender<i32>);
@@ -317,6 +393,6 @@ mod tests {
         let (sender, niceness) = channel();
         submit_background(Box::new(NicenessProbe(sender)), 0, Mailbox::open(64));
         let expected = (priority::niceness() + BACKGROUND_NICENESS).min(19);
-        assert_eq!(niceness.recv(), Ok(expected));
+        assert_eq!(niceness.recv_timeout(TIMEOUT), Ok(expected));
     }
 }

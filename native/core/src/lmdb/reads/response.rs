@@ -277,6 +277,7 @@ mod tests {
     use crate::lmdb::reads::record_refs::{KVS_TAG, RECORD};
     use crate::lmdb::reads::submit;
     use crate::queue::mailbox::{Mailbox, PREFIX_BYTES};
+    use crate::testing::wait_until;
 
     /// A gateway call ID, so that the replies arrive in a mailbox.
     const CALL: u32 = 0x8000_0001;
@@ -324,11 +325,11 @@ mod tests {
             );
         }
         let (mut reports, mut replies) = (Vec::new(), Vec::new());
-        while reports.len() < 50 * (PREFIX_BYTES + 32) {
+        wait_until(|| {
             receive(&done, &mut reports);
             receive(&gateway, &mut replies);
-        }
-        receive(&gateway, &mut replies);
+            reports.len() >= 50 * (PREFIX_BYTES + 32)
+        });
         set_gateway_mailbox(0, None);
         let (mut found, mut kinds) = (Vec::new(), Vec::new());
         let mut rest = &replies[..];

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::peer::PeerSockets;
+use crate::testing::TIMEOUT;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, channel};
@@ -74,7 +75,7 @@ impl Harness {
 
     /// Waits for the next events.
     fn events(&self) -> SocketEvents {
-        self.woken.recv().expect("the sockets are open");
+        self.woken.recv_timeout(TIMEOUT).expect("an event");
         self.sockets.take_events()
     }
 
@@ -87,7 +88,11 @@ impl Harness {
             .pop()
             .expect("a connection was accepted");
         assert_eq!(accepted.listener, 0);
-        (dialed, accepted.plain.into())
+        let accepted = UnixStream::from(accepted.plain);
+        for end in [&dialed, &accepted] {
+            end.set_read_timeout(Some(TIMEOUT)).expect("a socket");
+        }
+        (dialed, accepted)
     }
 }
 
@@ -203,6 +208,7 @@ fn a_detached_connection_continues_without_the_relay() {
         .dial_direct(destination(harness.port), harness.dialing.clone(), &dialed);
     let accepted = harness.events().accepted.pop().expect("accepted");
     let mut plain = UnixStream::from(accepted.plain);
+    plain.set_read_timeout(Some(TIMEOUT)).expect("a socket");
     plain.read_exact(&mut [0; 7]).expect("the request");
     detached.write(b"response");
     harness
