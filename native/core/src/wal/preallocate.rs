@@ -48,6 +48,9 @@ pub(crate) struct Spares {
     pub next_sequence: u64,
     /// The error of the last attempt, if it failed because the disk is full. A rollover clears it.
     no_space: Option<WalError>,
+    /// Whether the writer has asked for a spare since the last attempt began. Space may have been freed in between, so
+    /// that attempt does not prove that the disk is full.
+    is_attempt_outdated: bool,
     /// Share of its segment that the writer has used.
     used_share: f64,
     /// Unused bytes of the writer's segment.
@@ -120,6 +123,7 @@ impl Shared {
         let mut spares = lock(&self.spares);
         // An error here stops the WAL, and space may have been freed since the last attempt, so force a retry.
         spares.no_space = None;
+        spares.is_attempt_outdated = true;
         loop {
             if let Some(spare) = spares.ready.pop_front() {
                 spares.used_share = 0.0;
@@ -198,6 +202,7 @@ fn next_task(shared: &Shared) -> Option<Task> {
         }
         let can_try = spares.no_space.is_none() || has_timed_out || !spares.pool.is_empty();
         if spares.ready.is_empty() && can_try {
+            spares.is_attempt_outdated = false;
             let sequence = spares.next_sequence;
             return Some(Task::Prepare {
                 sequence,
@@ -340,7 +345,7 @@ fn prepare_spare(
         }
         Ok(None) => {}
         Err(error) if error.is_no_space() => {
-            spares.no_space = Some(error);
+            spares.no_space = (!spares.is_attempt_outdated).then_some(error);
             shared.set_flag(FLAG_SPACE_LOW, true);
         }
         Err(error) => return Err(error),
@@ -352,8 +357,42 @@ fn prepare_spare(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::wait_until;
     use crate::wal::codec::BLOCK_BYTES;
+    use crate::wal::tests::mem_disk::{Faults, MemDisk};
     use crate::wal::{Options, OsDisk};
+    use std::thread;
+
+    #[test]
+    fn a_rollover_does_not_fail_because_of_an_attempt_that_began_before_it() {
+        let disk = MemDisk::default();
+        let options = Options {
+            segment_bytes: SEGMENT_BYTES_MIN,
+            ..Options::new("/wal")
+        };
+        let shared = Arc::new(Shared::new(
+            Arc::new(disk.clone()),
+            options,
+            Spares::default(),
+            Box::new(|| {}),
+        ));
+        disk.set_faults(Faults {
+            capacity: Some(0),
+            ..Faults::default()
+        });
+        assert!(matches!(next_task(&shared), Some(Task::Prepare { .. })));
+        let for_writer = shared.clone();
+        let writer = thread::spawn(move || {
+            let taken = for_writer.take_spare().map(drop);
+            for_writer.close_spares();
+            taken
+        });
+        wait_until(|| lock(&shared.spares).used_share > 0.0);
+        prepare_spare(&shared, 0, None).unwrap();
+        disk.set_faults(Faults::default());
+        run(&shared);
+        assert_eq!(writer.join().unwrap(), Ok(()));
+    }
 
     #[test]
     fn the_writer_is_not_idle_during_or_shortly_after_a_write() {

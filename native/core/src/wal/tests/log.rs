@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use super::mem_disk::{Faults, MemDisk};
 use super::model::{
-    Model, TestWal, create, create_on, model_of, normalized, open, options, read_log, wait_until,
+    Model, TestWal, create, create_on, model_of, normalized, open, options, read_log,
     with_large_batches, with_writer_filling,
 };
 use super::random::Random;
+use crate::testing::{TIMEOUT, wait_until};
 use crate::wal::codec::{HardState, SnapshotMark, put_entries, put_hard_state, put_snapshot_mark};
 use crate::wal::disk::{Disk, OsDisk};
 use crate::wal::error::WalError;
@@ -64,6 +65,7 @@ pub fn segments(disk: &MemDisk) -> Vec<String> {
 }
 
 /// Waits until the preallocation thread has brought the number of segments to `count`.
+#[track_caller]
 fn wait_for_segments(disk: &MemDisk, count: usize) {
     wait_until(|| segments(disk).len() == count);
 }
@@ -156,7 +158,7 @@ fn a_quiet_append_reaches_the_observer_and_wakes_the_caller_only_on_request() {
     log.wal.set_quiet(true);
     for token in 1..=2 {
         log.wal.append(&entry(token, b"quiet"), token);
-        let (durable, syncs_so_far) = observed.recv().unwrap();
+        let (durable, syncs_so_far) = observed.recv_timeout(TIMEOUT).unwrap();
         assert_eq!(durable, token);
         assert!(syncs_so_far >= syncs + token, "observed before the sync");
     }
@@ -203,9 +205,16 @@ fn queued_appends_share_one_sync() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     let before = disk.counts().1;
+    // The writer is held after its first sync, until everything is queued.
+    let (hold, held) = std::sync::mpsc::channel::<()>();
+    let held = std::sync::Mutex::new(held);
+    log.wal.observe(Box::new(move |_| {
+        let _ = held.lock().unwrap().recv();
+    }));
     for index in 1..=1000 {
         log.wal.append(&entry(index, b"x"), index);
     }
+    drop(hold);
     log.tracker.wait_durable(1000);
     let syncs = disk.counts().1 - before;
     log.wal.close();
@@ -463,6 +472,7 @@ fn rejects_a_wal_with_a_missing_segment() {
     let disk = MemDisk::default();
     let log = create(&disk, options()).unwrap();
     append_each(&log, 1, 40);
+    wait_for_segments(&disk, 7);
     log.wal.close();
     let names = segments(&disk);
     for (i, name) in names.iter().enumerate() {
@@ -659,10 +669,8 @@ fn reports_low_space_early_and_clears_it_when_space_returns() {
     append_each(&log, 1, 10);
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW != 0);
     append_each(&log, 11, 12);
-    assert!(
-        disk.names().iter().all(|name| !name.ends_with(".tmp")),
-        "a temporary file is wasting space"
-    );
+    // Each attempt creates a temporary file, and must remove it.
+    wait_until(|| disk.names().iter().all(|name| !name.ends_with(".tmp")));
     disk.set_faults(Faults::default());
     log.tracker.wait(|_, flags| flags & FLAG_SPACE_LOW == 0);
     append_each(&log, 13, 40);

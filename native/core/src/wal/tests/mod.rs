@@ -3,7 +3,7 @@
 mod corruption;
 mod crash;
 mod log;
-mod mem_disk;
+pub(super) mod mem_disk;
 mod model;
 mod new_segment;
 mod random;

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::mem_disk::MemDisk;
 use super::random::Random;
-use crate::sync::{lock, wait};
+use crate::sync::lock;
+use crate::testing::TIMEOUT;
 use crate::wal::codec::{
     Entries, HardState, SnapshotMark, for_each_record, put_entries, put_hard_state,
 };
@@ -300,15 +301,24 @@ impl ProgressTracker {
         }
     }
 
-    /// Waits until `wanted(durable, flags)` is true.
+    /// Waits until `wanted(durable, flags)` is true. Panics if the WAL fails first.
+    #[track_caller]
     pub fn wait(&self, wanted: impl Fn(u64, u32) -> bool) {
-        let mut progress = lock(&self.progress);
-        while !wanted(progress.0, progress.1) {
-            progress = wait(&self.changed, progress);
-        }
+        let is_pending = |&mut (durable, flags): &mut (u64, u32)| {
+            !wanted(durable, flags) && flags & FLAG_FAILED == 0
+        };
+        let waited = self
+            .changed
+            .wait_timeout_while(lock(&self.progress), TIMEOUT, is_pending);
+        let (durable, flags) = *waited.unwrap().0;
+        assert!(
+            wanted(durable, flags),
+            "stuck at token {durable} with flags {flags}"
+        );
     }
 
     /// Waits until the token is durable or the WAL has failed.
+    #[track_caller]
     pub fn wait_durable(&self, token: u64) {
         self.wait(|durable, flags| durable >= token || flags & FLAG_FAILED != 0);
     }
@@ -327,7 +337,12 @@ pub struct TestWal {
 impl Drop for TestWal {
     /// Closes the WAL explicitly, because the tracker may briefly hold the last reference.
     fn drop(&mut self) {
-        self.wal.close();
+        if std::thread::panicking() {
+            // Joining a stuck thread would hide the failure.
+            std::mem::forget(self.wal.clone());
+        } else {
+            self.wal.close();
+        }
     }
 }
 
@@ -349,13 +364,4 @@ pub fn open(disk: &MemDisk, options: Options) -> Result<(TestWal, Recovered, Rep
     let wal = Arc::new(wal);
     tracker.attach(&wal);
     Ok((TestWal { wal, tracker }, recovered, replay))
-}
-
-#[track_caller]
-pub fn wait_until(is_done: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !is_done() {
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::yield_now();
-    }
 }

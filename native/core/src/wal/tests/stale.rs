@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use super::log::{entry, mark, segments};
 use super::mem_disk::{Faults, MemDisk};
-use super::model::{TestWal, create, open, options, read_log, wait_until, with_large_batches};
+use super::model::{TestWal, create, open, options, read_log, with_large_batches};
 use super::random::Random;
+use crate::testing::wait_until;
 use crate::wal::codec::{BLOCK_BYTES, SECTOR_BYTES};
 use crate::wal::disk::Disk;
 use crate::wal::error::WalError;
