@@ -199,7 +199,10 @@ export class DivergenceCheck implements PeerGuard {
       const sharesLog = id === core.leader || followers.includes(id) || peer.isSameHistory || peer.agreedIndex > 0;
       members.push({ ...claim, isVoter: this.#isVoter(id), sharesLog });
     }
-    const chosen = chooseIdentity(members, this.#quorum);
+    const awaitsReport = core.raft.node
+      .progress()
+      .some(({ id, match, isActive }) => match > 0 && isActive && id !== identity.memberId && !this.#peers.has(id));
+    const chosen = chooseIdentity(members, this.#quorum, awaitsReport);
     if (chosen !== null) history.setIdentity(chosen);
   }
 

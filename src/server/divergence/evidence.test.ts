@@ -176,3 +176,9 @@ test("a quarantined member does not help to outvote another", () => {
     "disputed",
   );
 });
+
+test("a new sole voter forms no identity before its learner has reported", () => {
+  const self = { identity: [], directoryId: "new", isVoter: true, sharesLog: true };
+  assert.equal(chooseIdentity([self], 1, true), null);
+  assert.deepEqual(chooseIdentity([self, { ...self, identity: ["old"], isVoter: false }], 1, true), ["old"]);
+});

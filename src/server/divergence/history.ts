@@ -86,11 +86,18 @@ export interface IdentitySource extends Pick<Claim, "identity" | "directoryId"> 
   readonly sharesLog: boolean;
 }
 
-/** Returns the identity for a member that has none, or null if it must wait. `members` includes that member. */
-export function chooseIdentity(members: readonly IdentitySource[], quorum: number): readonly string[] | null {
+/**
+ * Returns the identity for a member that has none, or null if it must wait. `members` includes that member.
+ * `awaitsReport` says that a follower has yet to tell whether it has an identity.
+ */
+export function chooseIdentity(
+  members: readonly IdentitySource[],
+  quorum: number,
+  awaitsReport = false,
+): readonly string[] | null {
   const identified = members.filter(({ identity }) => identity.length > 0);
   // A new identity might not intersect an existing one, whose directories may all have been replaced since.
   if (identified.length > 0) return identified.find(({ sharesLog }) => sharesLog)?.identity ?? null;
   const voters = members.filter(({ isVoter, sharesLog }) => isVoter && sharesLog);
-  return voters.length >= quorum ? voters.map(({ directoryId }) => directoryId) : null;
+  return voters.length >= quorum && !awaitsReport ? voters.map(({ directoryId }) => directoryId) : null;
 }
