@@ -22,7 +22,6 @@ export const exceptions: Readonly<Record<string, readonly string[]>> = {
     "server/offline/",
     "server/recovery/force-new-cluster",
     "server/recovery/intact-copy",
-    "server/recovery/restore",
   ],
   "has its own randomized test": ["api/grpc/txn-conflicts", "server/backup/"],
   "only reports, or manages the process's memory": [
