@@ -182,6 +182,9 @@ for (const [name, command] of Object.entries(servers)) {
       assertMeasured(result, 3);
       assert.ok(!result.output.includes(password));
     }
+    const tuned = await bench([...base, `--user=bench:${password}`, "--yes", "--tune"]);
+    assert.equal(tuned.code, 0, tuned.output);
+    assert.match(tuned.output, /^ETCD_ELECTION_TIMEOUT=\d+$/m);
     const get = ["get", "--prefix", "", base[0]!, `--user=root:${password}`];
     assert.deepEqual(await runProgram(programPath("etcdctl"), get, { env: programEnv }), {
       stdout: "",

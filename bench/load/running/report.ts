@@ -76,15 +76,15 @@ export function comparisonRows(run: Run, earlier: Run): Rows {
 }
 
 const partsText = ({ limit, parts }: Diagnosis, format: (value: number) => string): string =>
-  `${limit}: ${Object.entries(parts)
+  `${limit.startsWith("other") ? "" : "the "}${limit}: ${Object.entries(parts)
     .map(([name, value]) => `${name} ${format(value)}`)
     .join(", ")}`;
 
 export function findingsOf({ latency, rate, scenarios, valueBytes }: Run, earlier?: Run): string[] {
   const shortened = scenarios.filter(({ isShortened }) => isShortened).map(({ name }) => name);
   return [
-    latency && `The latency of a single put is dominated by the ${partsText(latency, (ms) => `${ms.toFixed(2)} ms`)}.`,
-    rate && `Put throughput is limited by the ${partsText(rate, (share) => `${(100 * share).toFixed(0)} % busy`)}.`,
+    latency && `The latency of a single put is dominated by ${partsText(latency, (ms) => `${ms.toFixed(2)} ms`)}.`,
+    rate && `Put throughput is limited by ${partsText(rate, (share) => `${(100 * share).toFixed(0)} % busy`)}.`,
     shortened.length > 0 && `These scenarios ended early, to stay below the quota: ${shortened.join(", ")}.`,
     earlier &&
       earlier.valueBytes !== valueBytes &&
@@ -97,7 +97,7 @@ export function evidenceRows({ evidence }: Tuning): Rows {
     ["measured for tuning", "value"],
     ["time at full load", timeText(1000 * evidence.saturatedSeconds)],
     ["writes per second at full load", formatNumber(evidence.writesPerSecond, 0)],
-    ["longest round trip between voters", evidence.voters === 1 ? "–" : timeText(evidence.roundTripMs)],
+    ["longest round trip, before the load", evidence.voters === 1 ? "–" : timeText(evidence.roundTripMs)],
     ["WAL sync at full load, p99", timeText(evidence.syncMsP99)],
     ["slowest WAL sync", `≤ ${timeText(evidence.syncMsMax)}`],
     ["longest pause in writes", timeText(evidence.pauseMsMax)],

@@ -20,6 +20,8 @@ export interface Survey {
 }
 
 const settingsInfo = "etcd_ts_raft_settings_info";
+/** The first probes include the time to connect. */
+const probesMin = 5;
 const logBytesDefault = 256 << 20;
 
 export async function surveyCluster(cluster: RunningCluster): Promise<Survey> {
@@ -35,7 +37,9 @@ export async function surveyCluster(cluster: RunningCluster): Promise<Survey> {
   const readIndexMs: number[] = [];
   for (const member of seen) readIndexMs.push(voterIds.length === 1 ? 0 : await cluster.measureReadIndexMs(member));
   const quorumRoundTripMs = seen.length === 0 ? 0 : Math.min(...readIndexMs);
-  // Each read has gone to the leader, and two voters are no further apart than the way through the leader.
+  // A follower's read takes its round trip to the leader, and may take the leader's to a quorum as well.
+  const roundTripMsMin = Math.max(quorumRoundTripMs, ...readIndexMs.map((ms) => ms - quorumRoundTripMs));
+  // Two voters are no further apart than the way through the leader.
   const roundTripMsMax = seen.length === voterIds.length ? 2 * Math.max(...readIndexMs) : Infinity;
   return {
     voters: voterIds.length,
@@ -43,7 +47,7 @@ export async function surveyCluster(cluster: RunningCluster): Promise<Survey> {
     hasEtcd: !scrapes.every(isEtcdTs),
     hasEtcdTs: scrapes.some(isEtcdTs),
     // Only the probes cover all pairs of members, but they are too high or too low for minutes after a start.
-    roundTripMs: Math.min(roundTripMsMax, Math.max(quorumRoundTripMs, ...probed)),
+    roundTripMs: Math.min(roundTripMsMax, Math.max(roundTripMsMin, ...probed)),
     quorumRoundTripMs,
     settings: new Set(settings.map((each) => JSON.stringify(each))).size === 1 ? settings[0]! : null,
     logBytesMax: Math.min(
@@ -55,7 +59,7 @@ export async function surveyCluster(cluster: RunningCluster): Promise<Survey> {
 /** Takes the lower of two estimates, because past pauses raise the mean, and the median is known only by its bucket. */
 function probedRoundTripMs(metrics: Metrics, peerId: string): number {
   const probes = metrics.where("To", BigInt(peerId).toString(16)).histogram(peerRoundTrips);
-  return probes.count === 0 ? 0 : Math.min(meanMs(probes), 1000 * quantile(probes, 0.5));
+  return probes.count < probesMin ? 0 : Math.min(meanMs(probes), 1000 * quantile(probes, 0.5));
 }
 
 function settingsOf(metrics: Metrics): RaftSettings | null {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defaultSettings } from "../../../src/tools/tuning/index.js";
-import { tuningOf, type Evidence, type Tuning } from "./tuning.js";
+import { recurringP99Ms, tuningOf, type Evidence, type Tuning } from "./tuning.js";
 
 const tune = (changes: Partial<Evidence>): Tuning =>
   tuningOf({
@@ -46,6 +46,20 @@ test("the advice for etcd members claims nothing that holds only for etcd-ts", (
   const text = JSON.stringify(tune({ hasEtcd: true, hasEtcdTs: false, settings: null }).settings);
   assert.match(text, /with the defaults: 1\.3 s.*which etcd does not limit/);
   assert.doesNotMatch(text, /hardly matters/);
+});
+
+test("one stall among few syncs does not count as a slow disk", () => {
+  const withStalls = (stalls: number): number =>
+    recurringP99Ms({
+      count: 50,
+      sum: 2 * stalls,
+      buckets: [
+        [0.001, 50 - stalls],
+        [2.048, 50],
+      ],
+    });
+  assert.ok(withStalls(1) <= 1);
+  assert.ok(withStalls(20) > 1000);
 });
 
 test("a large change of the timing takes two rolling restarts", () => {

@@ -12,7 +12,7 @@ import {
   type RaftLogLoad,
   type RaftSettings,
 } from "../../../src/tools/tuning/index.js";
-import { meanMs, quantile, upperBound } from "../metrics.js";
+import { meanMs, quantile, upperBound, type Histogram } from "../metrics.js";
 import type { BenchOptions } from "../options.js";
 import { formatNumber } from "../report.js";
 import { leaderChangesOf, type ScenarioMeasurement } from "./monitor.js";
@@ -56,6 +56,13 @@ const walBytesPerMs = { etcdTs: 400_000, etcd: 150_000 };
 /** The write rate of a busy production cluster. */
 const ordinaryRate = 1000;
 
+/** Number of slow syncs that count as outliers, however few syncs there were in all. */
+const outliersMax = 5;
+
+/** Returns the p99, or a lower percentile if a few stalls would determine it. */
+export const recurringP99Ms = (syncs: Histogram): number =>
+  1000 * (quantile(syncs, Math.max(0.5, Math.min(0.99, 1 - outliersMax / syncs.count))) || 0);
+
 /** Returns undefined if the run ended before it had saturated the cluster. */
 export function evidenceOf(
   survey: Survey,
@@ -74,7 +81,7 @@ export function evidenceOf(
     writesPerSecond: peak.result.requestsPerSecond,
     entryBytes: valueBytes + entryOverheadBytes,
     syncMsMean: Math.max(...peak.readings.map(({ fsyncs }) => meanMs(fsyncs))),
-    syncMsP99: 1000 * Math.max(...peak.readings.map(({ fsyncs }) => quantile(fsyncs, 0.99) || 0)),
+    syncMsP99: Math.max(...peak.readings.map(({ fsyncs }) => recurringP99Ms(fsyncs))),
     syncMsMax: 1000 * Math.max(...walTimes.map(upperBound)),
     // While writes complete, a quorum hears from the leader. So this covers every cause of a late heartbeat.
     pauseMsMax: Math.max(...puts.map(({ result }) => result.pauseMsMax ?? 0)),

@@ -58,7 +58,7 @@ const untilWalExists = (dir: string): Promise<void> =>
 test("measures both phases, reports too few samples, and leaves the directories as they were", async (t) => {
   const [data, wal] = [await newDirectory(t), await newDirectory(t)];
   writeFileSync(join(data, "db"), "mine");
-  const { stdout, stderr, code } = await check(data, `--wal-dir=${wal}/new`, "--peer-rtt=150ms", "-w", "json");
+  const { stdout, stderr, code } = await check(data, `--wal-dir=${wal}/new`, "--peer-rtt=4950ms", "-w", "json");
   const { verdict, volumes, measurements, recommendation, warnings } = JSON.parse(stdout) as DiskCheckReport;
   assert.equal(code, ({ slow: 10, "not-durable": 11, inconclusive: 13 } as Record<string, number>)[verdict], stderr);
   assert.deepEqual([volumes!.data.path, volumes!.wal.path], [data, wal]);
@@ -67,7 +67,7 @@ test("measures both phases, reports too few samples, and leaves the directories 
     assert.deepEqual([fdatasync.p99Ms, fdatasync.p999Ms], [null, null]);
   }
   assert.ok(measurements!.databaseCommit.p50Ms > 0);
-  if (verdict !== "not-durable") assert.equal(recommendation!["heartbeat-interval"].value, 200);
+  if (verdict !== "not-durable") assert.equal(recommendation!["heartbeat-interval"].value, 5000);
   assert.match(warnings.join("\n"), /new does not exist.*A p99\.9 needs 10000 samples/s);
   assert.deepEqual([readdirSync(data), readdirSync(wal), readFileSync(join(data, "db"), "utf8")], [["db"], [], "mine"]);
 });
