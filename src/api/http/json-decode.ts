@@ -51,13 +51,12 @@ function readMessage(reader: JsonReader, descriptor: MessageDescriptor): Draft {
   while (!reader.tryClose("}")) {
     const position = reader.position;
     const name = reader.name();
-    const raw = reader.lastRaw;
     const field = descriptor.byName.get(name);
     if (!field) {
       reader.skipValue();
       continue;
     }
-    if (seen.has(field.number)) throw reader.error(position, `duplicate field ${raw}`);
+    if (seen.has(field.number)) throw reader.error(position, `duplicate field ${reader.lastRaw}`);
     seen.add(field.number);
     if (reader.tryReadNull()) continue;
     if (field.repeated) {
@@ -66,7 +65,8 @@ function readMessage(reader: JsonReader, descriptor: MessageDescriptor): Draft {
     }
     if (field.oneof !== undefined) {
       const oneof = `${descriptor.name}.${snakeCase(field.oneof)}`;
-      if (seen.has(oneof)) throw reader.error(position, `error parsing ${raw}, oneof ${oneof} is already set`);
+      if (seen.has(oneof))
+        throw reader.error(position, `error parsing ${reader.lastRaw}, oneof ${oneof} is already set`);
       seen.add(oneof);
     }
     const value = readValue(reader, field);

@@ -20,7 +20,6 @@ const headerNames = [
   "host",
   "origin",
   "cookie",
-  "connection",
   "upgrade",
   "authorization",
   "accept-encoding",
@@ -29,13 +28,12 @@ const headerNames = [
   "grpc-metadata-token",
   "grpc-metadata-hasleader",
   "grpc-metadata-client-api-version",
-  "sec-websocket-key",
-  "sec-websocket-protocol",
-  "sec-websocket-version",
   // Set by the edge: whether the request used TLS, and the client's address.
   "tls",
   "remote",
 ] as const;
+/** Further headers that handlers use only if the request has an Upgrade header. */
+const upgradeHeaderNames = ["connection", "sec-websocket-key", "sec-websocket-protocol", "sec-websocket-version"];
 
 const noBody = new Uint8Array(0);
 /** A larger response body is sent in parts at the client's pace. */
@@ -64,7 +62,7 @@ export class UwsExchange implements HttpRequest, PendingResponse {
   droppedBytes: number | undefined;
   /** True once a response has been started or the client has disconnected. */
   isSettled = false;
-  readonly #headers: ReadonlyMap<string, string>;
+  readonly #headers = new Map<string, string>();
   readonly #response: UwsResponse;
   readonly #pending: Set<UwsExchange>;
   readonly #unsent: UnsentBytes;
@@ -85,7 +83,8 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     this.method = request.getMethod().toUpperCase();
     this.path = request.getUrl();
     this.query = request.getQuery() ?? "";
-    this.#headers = new Map(headerNames.map((name) => [name, request.getHeader(name)]));
+    this.#copyHeaders(request, headerNames);
+    if (this.#headers.has("upgrade")) this.#copyHeaders(request, upgradeHeaderNames);
     response.onAborted(() => {
       this.isSettled = true;
       this.#isDisconnected = true;
@@ -93,6 +92,13 @@ export class UwsExchange implements HttpRequest, PendingResponse {
       for (const callback of this.#disconnectCallbacks.splice(0)) callback();
       this.#release();
     });
+  }
+
+  #copyHeaders(request: UwsRequest, names: readonly string[]): void {
+    for (const name of names) {
+      const value = request.getHeader(name);
+      if (value !== "") this.#headers.set(name, value);
+    }
   }
 
   header(name: string): string {
@@ -150,7 +156,7 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     }
     this.#release();
     response.cork(() => {
-      this.#writeHead(status, headers);
+      writeCorkedHead(response, statusLineOf(status), headers);
       if (isHead) response.endWithoutBody(bytes.length, closesConnection);
       else response.end(bytes, closesConnection);
     });
@@ -186,12 +192,8 @@ export class UwsExchange implements HttpRequest, PendingResponse {
 
   /** Writes the status line and headers, and returns their approximate size in bytes. */
   #writeHead(status: number, headers: HttpResponse["headers"]): number {
-    const response = this.#response;
-    const line = `${status} ${statusTexts[status] ?? "Unknown"}`;
-    response.cork(() => {
-      response.writeStatus(line);
-      for (const [name, value] of headers) response.writeHeader(name, value);
-    });
+    const line = statusLineOf(status);
+    this.#response.cork(() => writeCorkedHead(this.#response, line, headers));
     return headers.reduce((sum, [name, value]) => sum + name.length + value.length + 4, line.length + otherHeadBytes);
   }
 
@@ -214,4 +216,14 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     this.onDisconnect(() => stream.abandon());
     body(stream);
   }
+}
+
+function statusLineOf(status: number): string {
+  return `${status} ${statusTexts[status] ?? "Unknown"}`;
+}
+
+/** Must be called within `response.cork`. */
+function writeCorkedHead(response: UwsResponse, statusLine: string, headers: HttpResponse["headers"]): void {
+  response.writeStatus(statusLine);
+  for (const [name, value] of headers) response.writeHeader(name, value);
 }
