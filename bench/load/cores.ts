@@ -36,6 +36,16 @@ const titles: Readonly<Record<string, string>> = {
   put: "put of 256 bytes",
 };
 
+/** For the loads whose busiest thread runs JavaScript. Each thread of the JSON gateway optimizes its own code. */
+const warmupOperationsMin: Readonly<Record<string, number>> = {
+  get: 150_000,
+  prefix: 40_000,
+  "json-get": 80_000,
+  "json-list": 1_000,
+  update: 40_000,
+  put: 100_000,
+};
+
 /** CPU time per operation, in microseconds. */
 interface Cost {
   readonly totalUs: number;
@@ -119,17 +129,18 @@ async function under<T>(
   }
 }
 
-/** V8 needs time to optimize the code, and does so again on each further thread of the JSON gateway. */
-function warmupMs({ name }: Server, load: string): number {
-  if (name === "etcd") return durationMs / 2;
-  return (load.startsWith("json") ? 6 : 2) * durationMs;
+/** V8 optimizes code by how often it has run, so a slow machine needs a longer warm-up. */
+async function warmUp({ name }: Server, load: string, count: () => Promise<number>): Promise<void> {
+  if (name === "etcd") return delay(durationMs / 2);
+  await delay(2 * durationMs);
+  while ((await count()) < (warmupOperationsMin[load] ?? 0)) await delay(200);
 }
 
 async function measureCost({ server, metricsUrl }: Subject, load: string, count: () => Promise<number>): Promise<Cost> {
   const lockedSeconds = async (): Promise<number> =>
     (await Metrics.read(metricsUrl)).value("etcd_ts_shared_lock_seconds_total");
   const sample = async () => ({ operations: await count(), threads: threadCpuNs(server.pid) });
-  await Promise.all([delay(warmupMs(server, load)), lockedSeconds()]);
+  await Promise.all([warmUp(server, load, count), lockedSeconds()]);
   const [lockedBefore, before] = [await lockedSeconds(), await sample()];
   await delay(durationMs);
   const [after, lockedAfter] = [await sample(), await lockedSeconds()];
