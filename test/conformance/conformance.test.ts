@@ -8,12 +8,22 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { chooseSeed, etcdBinaries, ourCommand, packageRoot, Prng, type JsonObject } from "../support/index.js";
+import {
+  chooseSeed,
+  etcdBinaries,
+  ourCommand,
+  packageRoot,
+  Prng,
+  useManyCores,
+  type JsonObject,
+} from "../support/index.js";
 import { report, runOperations, runSeed, shrink, type Programs, type RunResult } from "./drive.js";
 import { everyHttp } from "./generate-http.js";
 import { everyRaw } from "./generate-raw.js";
 import type { Operation, RpcName } from "./operation.js";
 import { Pair } from "./session.js";
+
+useManyCores();
 
 interface RegressionSeed {
   readonly seed: number;

@@ -20,9 +20,12 @@ import {
   Prng,
   temporaryDir,
   waitForStorageVersion,
+  useManyCores,
   type Json,
   type JsonObject,
 } from "../support/index.js";
+
+useManyCores();
 
 const watchPath = "/etcdserverpb.Watch/Watch";
 const responseMsMax = 300_000;
