@@ -1,7 +1,7 @@
 /**
  * Checks the advice of `etcd-bench --tune` by following it, on three members with a fast network, a round trip of 60 ms,
  * and disks that stall. Exits with 1 if a saturated cluster changes its term, or if a predicted time is off by more than
- * a factor of 1.5. It takes about seven minutes and needs an idle machine. The stalls need FUSE.
+ * a factor of 1.5. It takes about ten minutes and needs an idle machine. The stalls need FUSE.
  *
  *   node dist/bench/load/tuning-check.js [--only fast,distant,stalls,restart] [--scale 1] [--etcd]
  *

@@ -51,7 +51,7 @@ export interface Tuning {
 /** Size of the Raft entry of a put without its value. */
 export const entryOverheadBytes = 64;
 const saturatedSecondsMin = 5;
-/** Speed at which a starting member reads its WAL, as tuning-check.ts measures it. The bench restarts no member. */
+/** Speed at which a starting member reads its WAL. tuning-check.ts confirms the first; the second is an estimate. */
 const walBytesPerMs = { etcdTs: 400_000, etcd: 150_000 };
 /** The write rate of a busy production cluster. */
 const ordinaryRate = 1000;
