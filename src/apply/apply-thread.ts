@@ -202,7 +202,13 @@ export class ApplyThread {
     const isBusy = (): boolean => applier.isBusy;
     const firstUnread = (): number => watches.firstUnread;
     const beforeRemoval = (revision: number) => this.#checkpointer?.beforeRemoval(revision);
-    const compactor = newCompactor(init, dependencies, shared, { isBusy, firstUnread, beforeRemoval, wake, fatal });
+    const sendResponses = (): void => {
+      // Containment must know the new size by the time that a client learns of the end of its compaction.
+      if (init.containGrowth === true) reportProgress();
+      wake();
+    };
+    const hooks = { isBusy, firstUnread, beforeRemoval, wake: sendResponses, fatal };
+    const compactor = newCompactor(init, dependencies, shared, hooks);
     this.#compactor = compactor;
     this.#growth = init.containGrowth === true ? monitorGrowth(init, dependencies, opened, compactor) : undefined;
     const yieldNow = yieldFunction(dependencies);

@@ -10,7 +10,7 @@ test("the file may exceed the quota only while half of the quota is free on the 
   const containment = new Containment({
     quotaBytes: 100,
     // The limit must not depend on a response from the apply thread.
-    apply: { progress: emptyProgress(), growth: () => new Promise(() => {}) },
+    apply: { progress: emptyProgress(), poll: () => {}, growth: () => new Promise(() => {}) },
     disk,
     registry: new Registry(),
     logger: silentLogger,

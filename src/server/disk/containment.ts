@@ -19,7 +19,7 @@ const updateShare = 0.005;
 
 interface ContainmentOptions {
   readonly quotaBytes: number;
-  readonly apply: Pick<ApplyClient, "progress" | "growth">;
+  readonly apply: Pick<ApplyClient, "progress" | "poll" | "growth">;
   readonly disk: Pick<DiskSpace, "freeBytes">;
   readonly registry: Registry;
   readonly logger: Logger;
@@ -64,6 +64,7 @@ export class Containment {
     const { quotaBytes, apply } = this.#options;
     const state = this.#state;
     // The reported size lets the first put after a compaction succeed, before the state is updated.
+    if (state.name === "restricted") apply.poll();
     if (state.name === "restricted" && apply.progress.dbSizeInUse >= quotaBytes) {
       const { prefix } = state;
       const isExempt = state.hasRoomForDeletions && !(request instanceof PutFields) && isKubernetesDeletion(request);
