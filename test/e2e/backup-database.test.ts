@@ -1,6 +1,6 @@
 /** The database into which a restore replays the Raft log becomes the member's, without further copies. */
 import assert from "node:assert/strict";
-import { closeSync, fstatSync, mkdirSync, openSync, rmSync, statSync } from "node:fs";
+import { closeSync, fstatSync, mkdirSync, openSync, readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { openBackupStore, readHistories, restoreState } from "../../src/backup/index.js";
 import { BackupStateBuilder, restoreMember, type SnapshotSource } from "../../src/server/index.js";
@@ -47,6 +47,8 @@ for (const isCompacted of [false, true]) {
       replayedInode = fstatSync(file).ino;
       const { environment, keys } = await builder.finishDatabase();
       assert.equal(keys, 501);
+      const copies = readdirSync(directory).filter((name) => name.endsWith("db"));
+      assert.deepEqual(copies, ["db"], "the intermediate copies are removed");
       await use({ ...environment, token: "restored" });
     };
     const { name, dataDir, peerUrl } = member;

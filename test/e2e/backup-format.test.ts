@@ -59,7 +59,7 @@ test("restores the newest state, a revision and a time, and prints what it resto
   await assertRestores(3, location, "--to-time", "2026-12-26 11:15:30+01:00");
 });
 
-test("a restore removes its intermediate copies of the data before it builds the data directory", async () => {
+test("building a bbolt file from a backup removes the intermediate copies of the data", async () => {
   const store = openBackupStore(copyOfHistory().location, { environment: {} });
   const directory = newPath();
   mkdirSync(directory);
