@@ -11,7 +11,15 @@ import { runSuite, type SuiteResult, type Write } from "./run-suite.js";
 import { runConcurrently, runFilesConcurrently } from "./scheduler.js";
 import { allSuites, testFiles, type Suite } from "./suites.js";
 import { addCargoLine, outcomeOf, type TestEvent } from "./tally.js";
-import { extendedFiles, isMixed, bundledNodeFiles, longFiles, needsLong, runsOnBundledNode } from "./tiers.js";
+import {
+  extendedFiles,
+  isMixed,
+  bundledNodeFiles,
+  longExtendedFiles,
+  longFiles,
+  needsLong,
+  runsOnBundledNode,
+} from "./tiers.js";
 
 const suites = allSuites();
 const support = new URL("../support/index.js", import.meta.url).href;
@@ -97,7 +105,10 @@ describe("the tiers", () => {
   test("together run every suite and every file, and only mixed files and those for the bundled Node.js are in both", () => {
     const both = [...chosenSuites(suites, [])!, ...chosenSuites(suites, ["--extended"])!];
     assert.deepEqual(new Set(both.map(({ name }) => name)), new Set(suites.map(({ name }) => name)));
-    assert.deepEqual(unassignedFiles(both, testFiles(".")), testFiles(".").filter(needsLong));
+    assert.deepEqual(
+      unassignedFiles(both, testFiles(".")),
+      testFiles(".").filter((file) => needsLong("basic", file)),
+    );
     const basic = new Set(filesOf([]));
     for (const file of filesOf(["--extended"]))
       assert.ok(!basic.has(file) || isMixed(file) || runsOnBundledNode(file), file);
@@ -119,7 +130,7 @@ describe("the tiers", () => {
         [name, `${name}.test.ts`].some((path) => existsSync(join(packageRoot(), path))),
         name,
       );
-    for (const name of [...extendedFiles, ...longFiles])
+    for (const name of [...extendedFiles, ...longFiles, ...longExtendedFiles])
       assert.ok(existsSync(join(packageRoot(), `${name}.test.ts`)), name);
   });
 

@@ -196,7 +196,7 @@ export function allSuites(): readonly Suite[] {
 export function suitesOfTier(suites: readonly Suite[], tier: Tier): Suite[] {
   return suites.flatMap((suite): Suite[] => {
     if (suite.kind !== "node") return (suite.tier ?? tier) === tier ? [suite] : [];
-    const included = suite.files.filter((file) => !needsLong(file));
+    const included = suite.files.filter((file) => !needsLong(tier, file));
     if (suite.usesBundledNode === true) return tier === "extended" ? [{ ...suite, files: included }] : [];
     const files = included.filter((file) => hasTestsOf(tier, file) && (tier === "basic" || !runsOnBundledNode(file)));
     return files.length > 0 ? [{ ...suite, files, tier }] : [];

@@ -117,20 +117,84 @@ export const extendedFiles: readonly string[] = [
   ...inDirectory("test/e2e/power-loss", ["single-member", "under-load", "volatile-disk"]),
   "test/fuzz/tls",
   // Files that start many processes.
-  "test/e2e/tools/errors",
-  "test/e2e/data-dir/database-file",
+  ...inDirectory("test/e2e", [
+    "audit-coverage",
+    "audit-output",
+    "backup-format",
+    "force-new-cluster",
+    "host",
+    "large/free-space",
+    "leader-change",
+    "library/test-server",
+    "logins",
+    "npm-cluster",
+    "option-table",
+    "slow-readers",
+    "threads",
+    "tls-trust",
+  ]),
+  ...inDirectory("test/e2e/cluster", [
+    "leader-priority",
+    "operation-page",
+    "security-page",
+    "serving-learner",
+    "tour-page",
+    "zones-page",
+  ]),
+  ...inDirectory("test/e2e/data-dir", ["database-file", "full-disk", "torn-copy", "v2-data"]),
+  ...inDirectory("test/e2e/tools", ["errors", "examples", "extensions", "import", "jwt", "manual-output", "streams"]),
 ];
 
-/** Files that take minutes, and whose subject another file also covers. A tier runs them only with LONG=1. */
+/**
+ * Slow files, which a tier runs only with LONG=1. Each comment names the files that test the same subsystem with real
+ * processes in every run.
+ */
 export const longFiles: readonly string[] = [
-  "test/conformance/tables",
-  ...inDirectory("test/e2e", [
-    "bench-endpoints-secure",
-    "bench-large-store",
-    "cluster/migration",
-    "library/package",
-    "tools/errors",
+  // Faults: cluster/sick-members, cluster/relay, member-repair and power-loss/single-member.
+  ...inDirectory("test/e2e/cluster", [
+    "dns-faults",
+    "failures",
+    "faults",
+    "peer-proxies",
+    "sick-member-clients",
+    "wait-for-peers",
+    "withdrawn-clients",
   ]),
+  ...inDirectory("test/e2e", ["comparison/under-faults", "power-loss/under-load", "stalled-storage"]),
+  // Migration and membership: cluster/mixed, cluster/replace and convert.
+  ...inDirectory("test/e2e/cluster", ["growth", "migrate-page", "migration", "replace-zones", "switch-binaries"]),
+  // Data directories and recovery: data-dir-errors, crash-check, snapshot and force-new-cluster.
+  ...inDirectory("test/e2e/data-dir", ["database-file", "interrupted", "with-etcd"]),
+  ...inDirectory("test/e2e", ["cluster/recovery-page", "database-check"]),
+  // Backups: backup and backup-leader.
+  ...inDirectory("test/e2e", ["backup-hung", "backup-storage"]),
+  // Limits: http2-misuse, slow-readers, watch-burst and tls.
+  ...inDirectory("test/e2e", ["cluster/many-watches", "hostile-clients", "resource-limits"]),
+  "test/fuzz/tls",
+  // Kubernetes and monitoring: apiserver and metrics.
+  ...inDirectory("test/e2e", ["alerts", "kubernetes-incidents", "kubernetes-namespace", "kubernetes-split"]),
+  // Tools: own-etcdctl, console/page, tools/doctor-member and tools/revert.
+  ...inDirectory("test/e2e", ["console/story", "doctor/advice", "etcdctl-long"]),
+  ...inDirectory("test/e2e/tools", ["doctor-cluster", "errors", "revert-deleted", "revert-model"]),
+  // Installation: npm-start and library/test-server.
+  ...inDirectory("test/e2e", ["install", "library/package"]),
+  // The benchmark: bench-workloads.
+  ...inDirectory("test/e2e", [
+    "bench-endpoints",
+    "bench-endpoints-secure",
+    "bench-kubernetes",
+    "bench-large-store",
+    "bench-report",
+    "bench-scenarios",
+  ]),
+  // Conformance: older-releases, which also sends boundary values.
+  ...inDirectory("test/conformance", ["boundaries", "tables"]),
+];
+
+/** Files with tests of both tiers, of which the extended ones are slow and run only with LONG=1. */
+export const longExtendedFiles: readonly string[] = [
+  ...inDirectory("test/e2e", ["auto-maintenance", "crash", "defrag", "member-repair"]),
+  ...inDirectory("test/e2e/cluster", ["divergence", "full-disk", "offline-member", "sick-members"]),
 ];
 
 /** The cluster and lifecycle tests, as directories or as paths without `.test.ts`. */
@@ -155,12 +219,15 @@ const nameOf = (file: string): string => relative(join(packageRoot(), "dist"), f
 /** Returns whether the extended tier runs all tests of the compiled file on the Node.js that releases bundle. */
 export function runsOnBundledNode(file: string): boolean {
   if (!bundledNodeFiles.some((name) => `${nameOf(file)}/`.startsWith(`${name}/`))) return false;
-  // Without LONG=1, a file that the basic tier has run in full is repeated only if its subject is Node.js's memory use.
-  return process.env["LONG"] === "1" || hasTestsOf("extended", file) || nameOf(file) === "test/e2e/resource-limits";
+  // Without LONG=1, a file that the basic tier has run in full is not repeated.
+  return process.env["LONG"] === "1" || hasTestsOf("extended", file);
 }
 
-/** Returns whether a tier leaves out the compiled file, because LONG=1 is not set. */
-export const needsLong = (file: string): boolean => process.env["LONG"] !== "1" && longFiles.includes(nameOf(file));
+/** Returns whether `tier` leaves out the compiled file, because LONG=1 is not set. */
+export function needsLong(tier: Tier, file: string): boolean {
+  const names = tier === "basic" ? longFiles : [...longFiles, ...longExtendedFiles];
+  return process.env["LONG"] !== "1" && names.includes(nameOf(file));
+}
 
 /** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */
 export function isMixed(file: string): boolean {
