@@ -7,20 +7,17 @@
  */
 import type { PeerNetwork } from "../../peer/index.js";
 import type { Config } from "../../platform/config/index.js";
-import { ConfChangeType } from "../../proto/index.js";
-import { confChangesIn, type Member } from "../../state/membership/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HistoryFile } from "../divergence/history-file.js";
 import { sharesId } from "../divergence/history.js";
 import { hasStarted, urlsOf } from "../recovery/rejoin.js";
-import type { ApplyReady } from "../requests/apply-client.js";
-import { initialMembers, type MemberIdentity, type ReplayedLog } from "./bootstrap.js";
+import { initialMembers, type MemberIdentity } from "./bootstrap.js";
 import { fetchClusterMembers } from "./peer-requests.js";
+import { membershipAt, type StoredMembership } from "./wal-membership.js";
 
-interface StoredState {
+interface StoredState extends StoredMembership {
   readonly identity: MemberIdentity;
-  readonly log: ReplayedLog;
-  readonly ready: ApplyReady;
   readonly history: HistoryFile;
 }
 
@@ -36,7 +33,7 @@ export const hasExpectedHistory = ({ expectedHistory }: Config, { identity, form
 export async function checkMembership(config: Config, network: PeerNetwork, stored: StoredState): Promise<void> {
   const { identity, history } = stored;
   const { members: configured, self } = initialMembers(config);
-  const { members, removed } = committedMembership(stored);
+  const { members, removed } = membershipAt(stored);
   const own = members.find(({ id }) => id === identity.memberId);
   // A learner that is still catching up, and a removed member, know only their peers.
   const [found, allowed] = own === undefined ? [members, configured] : [[own], [self]];
@@ -66,28 +63,4 @@ export async function checkMembership(config: Config, network: PeerNetwork, stor
       reject(`the data belongs to an earlier member: the cluster of ${peer.name} expects a new one at ${urlsOf(self)}`);
   };
   if (own !== undefined) await Promise.all(configured.filter((peer) => peer !== self).map(checkPeer));
-}
-
-/** Returns the membership in the database, with the committed changes that are only in the WAL so far. */
-export function committedMembership({ log, ready }: Pick<StoredState, "log" | "ready">): {
-  members: Member[];
-  removed: Set<bigint>;
-} {
-  const members = new Map(ready.members.map((member) => [member.id, member]));
-  const removed = new Set(ready.removedMembers);
-  for (const [index, { type, nodeId, context }] of confChangesIn(log.batches, log.hardState?.commit ?? 0)) {
-    if (index <= ready.consistentIndex) continue;
-    if (type === ConfChangeType.RemoveNode) {
-      // The condition may not hold.
-      if (context?.onlyIfLearner) continue;
-      members.delete(nodeId);
-      removed.add(nodeId);
-    } else if (context !== null && !removed.has(nodeId)) {
-      const { member, isPromote } = context;
-      const known = members.get(nodeId);
-      if (isPromote && known !== undefined) members.set(nodeId, { ...known, isLearner: false });
-      else if (!isPromote && ![...members.values()].map(urlsOf).includes(urlsOf(member))) members.set(nodeId, member);
-    }
-  }
-  return { members: [...members.values()], removed };
 }

@@ -27,7 +27,8 @@ import { HistoryFile } from "../divergence/history-file.js";
 import { memberPaths } from "../disk/member-paths.js";
 import { forceNewCluster } from "../recovery/force-new-cluster.js";
 import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
-import { checkMembership, committedMembership, hasExpectedHistory } from "./check-membership.js";
+import { checkMembership, hasExpectedHistory } from "./check-membership.js";
+import { membershipAt } from "./wal-membership.js";
 import { planMember } from "./join.js";
 import { MemberRemovedError, recoveryFrom } from "../recovery/recovery-policy.js";
 import { recordPeerSnapshot, restoreFromPeer } from "../recovery/repair.js";
@@ -233,11 +234,12 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     return start();
   });
   endRepair(dataDir.paths, pairId);
+  const membership = { log, ready, learnersMax: config.maxLearners };
   try {
     verifyWalMatchesBackend(dataDir, log, ready);
     if (config.checkMembership) {
       const history = historyUpTo(ready.consistentIndex);
-      await checkMembership(config, dependencies.network, { identity, log, ready, history });
+      await checkMembership(config, dependencies.network, { ...membership, identity, history });
       if (hasExpectedHistory(config, history) && isRemoved && !config.forceNewCluster)
         throw new MemberRemovedError("this member has been removed from its cluster");
     }
@@ -248,8 +250,8 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
   }
   if (config.forceNewCluster) {
     // The former peers share the old identity, and their volumes could continue the old cluster.
-    const needsNewIdentity = config.checkMembership && committedMembership({ log, ready }).members.length !== 1;
-    const entries = forceNewCluster(log, ready, {
+    const needsNewIdentity = config.checkMembership && membershipAt(membership).members.length !== 1;
+    const entries = forceNewCluster(membership, {
       localId: identity.memberId,
       keepsWal: config.forceNewClusterKeepWal,
       logger,

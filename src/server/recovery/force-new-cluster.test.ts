@@ -1,4 +1,4 @@
-/** Tests --force-new-cluster on a WAL that ends within a replacement of member 3 by member 4. */
+/** Tests --force-new-cluster on a WAL with membership changes that the database lacks. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryBatch, EntryType, silentLogger } from "../../platform/base/index.js";
@@ -9,9 +9,29 @@ import {
   encodeRaftConfChange,
   type ConfState,
 } from "../../proto/index.js";
-import { applyConfChange, applyJointChange, encodeSwap } from "../../state/membership/index.js";
+import {
+  applyConfChange,
+  applyJointChange,
+  encodeSwap,
+  formatMember,
+  type Member,
+} from "../../state/membership/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { forceNewCluster } from "./force-new-cluster.js";
+
+const member = (id: bigint, isLearner = false): Member => ({
+  id,
+  name: "",
+  peerURLs: [`http://m${id}:2380`],
+  clientURLs: [],
+  isLearner,
+});
+
+function force(log: ReplayedLog, confState: ConfState, localId: bigint): EntryBatch | null {
+  const members = [...confState.voters.map((id) => member(id)), ...confState.learners.map((id) => member(id, true))];
+  const ready = { confState, members, removedMembers: [], consistentIndex: 0 };
+  return forceNewCluster({ log, ready, learnersMax: 1 }, { localId, keepsWal: false, logger: silentLogger });
+}
 
 test("leaves any member as the only voter, whichever entries of a replacement are committed", () => {
   const before: ConfState = { ...emptyConfState, voters: [1n, 2n, 3n], learners: [4n] };
@@ -21,11 +41,7 @@ test("leaves any member as the only voter, whichever entries of a replacement ar
       for (const [i, data] of [encodeSwap({ oldId: 3n, newId: 4n }), new Uint8Array(0)].entries())
         log.entriesRecord(EntryBatch.single({ term: 1, index: i + 1, type: EntryType.ConfChangeV2, data }));
       log.hardStateRecord({ term: 1, vote: 0n, commit });
-      forceNewCluster(
-        log,
-        { confState: before, consistentIndex: 0 },
-        { localId, keepsWal: false, logger: silentLogger },
-      );
+      force(log, before, localId);
       let state = before;
       for (const batch of log.batches) {
         for (let index = batch.firstIndex; index <= batch.lastIndex; index++) {
@@ -48,7 +64,17 @@ test("removes a new voter although the WAL holds an attempt to abandon its repla
   const data = encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId: 4n, context });
   log.entriesRecord(EntryBatch.single({ term: 1, index: 1, type: EntryType.ConfChange, data }));
   log.hardStateRecord({ term: 1, vote: 0n, commit: 1 });
-  const stored = { confState: { ...emptyConfState, voters: [1n, 4n] }, consistentIndex: 0 };
-  const entries = forceNewCluster(log, stored, { localId: 1n, keepsWal: false, logger: silentLogger });
+  const entries = force(log, { ...emptyConfState, voters: [1n, 4n] }, 1n);
   assert.equal(decodeRaftConfChange(entries!.bytes).nodeId, 4n);
+});
+
+test("a sole voter keeps a write that follows the rejected addition of a voter", () => {
+  const log = new ReplayedLog();
+  const context = formatMember({ ...member(1n), id: 2n });
+  const data = encodeRaftConfChange({ type: ConfChangeType.AddNode, nodeId: 2n, context });
+  log.entriesRecord(EntryBatch.single({ term: 1, index: 1, type: EntryType.ConfChange, data }));
+  log.entriesRecord(EntryBatch.single({ term: 1, index: 2, type: EntryType.Normal, data: Buffer.from("put") }));
+  log.hardStateRecord({ term: 1, vote: 0n, commit: 1 });
+  assert.equal(force(log, { ...emptyConfState, voters: [1n] }, 1n), null);
+  assert.equal(log.hardState?.commit, 2);
 });

@@ -6,16 +6,11 @@
  * its whole WAL. Any other member cannot tell which later entries were committed: it discards them, as etcd does, unless
  * --force-new-cluster-keep-wal is set. Thread: main, at startup.
  */
-import { EntryType, type EntryBatch, type Logger } from "../../platform/base/index.js";
-import {
-  applyConfChange,
-  applyJointChange,
-  formatPromoteContext,
-  readConfChange,
-} from "../../state/membership/index.js";
+import type { EntryBatch, Logger } from "../../platform/base/index.js";
+import { applyJointChange, formatPromoteContext } from "../../state/membership/index.js";
 import { ConfChangeType, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
-import type { ApplyReady } from "../requests/apply-client.js";
-import { confChangeEntries, type ReplayedLog } from "../bootstrap/bootstrap.js";
+import { confChangeEntries } from "../bootstrap/bootstrap.js";
+import { membershipAt, type StoredMembership } from "../bootstrap/wal-membership.js";
 import { DataDirError } from "../disk/data-access.js";
 
 const discardHint =
@@ -33,26 +28,26 @@ interface ForceOptions {
 }
 
 /**
- * Rewrites `log` for a cluster whose only member is `localId`. Returns the entries to append to the WAL, or null if
- * there are none. Throws DataDirError without changing anything.
+ * Rewrites the Raft log for a cluster whose only member is `localId`. Returns the entries to append to the WAL, or
+ * null if there are none. Throws DataDirError without changing anything.
  */
 export function forceNewCluster(
-  log: ReplayedLog,
-  { confState, consistentIndex }: Pick<ApplyReady, "confState" | "consistentIndex">,
+  stored: StoredMembership,
   { localId, keepsWal, logger }: ForceOptions,
 ): EntryBatch | null {
+  const { log, ready } = stored;
   const { term, vote, commit } = log.hardState ?? { term: 0, vote: 0n, commit: 0 };
   // A commit index change alone is written lazily, so the store may be ahead of it.
-  const committed = Math.max(commit, consistentIndex);
+  const committed = Math.max(commit, ready.consistentIndex);
   if (committed > log.lastIndex) {
     throw new DataDirError(
       `adjusted commit index ${committed} exceeds the last WAL entry index ${log.lastIndex}. Nothing was changed.`,
     );
   }
-  const members = confStateAt(log, committed, { confState: confState ?? log.mark.confState, index: consistentIndex });
+  const members = membershipAt(stored, committed).confState;
   const isSoleVoter = members.voters.length + members.votersOutgoing.length === 1 && members.voters[0] === localId;
   const kept = keepsWal || isSoleVoter ? log.lastIndex : committed;
-  const keptMembers = confStateAt(log, kept, { confState: members, index: committed });
+  const keptMembers = membershipAt(stored, kept).confState;
   if (!isSoleVoter && isMember(members, localId) && !isMember(keptMembers, localId)) {
     throw new DataDirError(
       "cannot keep the whole WAL, because an entry that is not known to be committed removes this member: " +
@@ -68,27 +63,6 @@ export function forceNewCluster(
   if (entries !== null) log.entriesRecord(entries);
   log.hardStateRecord({ term, vote, commit: log.lastIndex });
   return entries;
-}
-
-/** Returns the configuration that results from applying the conf changes after `from.index`, up to `committed`. */
-function confStateAt(
-  log: ReplayedLog,
-  committed: number,
-  from: { readonly confState: ConfState; readonly index: number },
-): ConfState {
-  let { confState } = from;
-  for (const batch of log.batches) {
-    for (let i = Math.max(0, from.index + 1 - batch.firstIndex); i < batch.count; i++) {
-      if (batch.firstIndex + i > committed) return confState;
-      if (batch.types[i] === EntryType.ConfChangeV2)
-        confState = applyJointChange(confState, batch.dataOf(batch.firstIndex + i));
-      if (batch.types[i] !== EntryType.ConfChange) continue;
-      const { type, nodeId, context } = readConfChange(batch.dataOf(batch.firstIndex + i));
-      if (context?.onlyIfLearner && confState.voters.includes(nodeId)) continue;
-      confState = applyConfChange(confState, type, nodeId);
-    }
-  }
-  return confState;
 }
 
 function changesForSingleMember(members: ConfState, localId: bigint): readonly Uint8Array[] {

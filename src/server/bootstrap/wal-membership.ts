@@ -1,0 +1,39 @@
+/**
+ * Determines the membership that results from the changes that are only in the WAL so far. It applies them to a copy of
+ * the stored membership, because a committed change can still be rejected when it is applied.
+ *
+ * Thread: main, at startup.
+ */
+import { EntryType, silentLogger } from "../../platform/base/index.js";
+import type { ConfState } from "../../proto/index.js";
+import { formatConfState, MembershipStore, readConfChange, type Member } from "../../state/membership/index.js";
+import { Bucket, MemoryBackend, metaKey } from "../../storage/backend/index.js";
+import type { ApplyReady } from "../requests/apply-client.js";
+import type { ReplayedLog } from "./bootstrap.js";
+
+export interface StoredMembership {
+  readonly log: ReplayedLog;
+  readonly ready: Pick<ApplyReady, "confState" | "consistentIndex" | "members" | "removedMembers">;
+  /** --max-learners. */
+  readonly learnersMax: number;
+}
+
+/** Returns the membership after the entry at `lastIndex`, by default the last one that is known to be committed. */
+export function membershipAt(
+  { log, ready, learnersMax }: StoredMembership,
+  lastIndex = log.hardState?.commit ?? 0,
+): { members: Member[]; removed: ReadonlySet<bigint>; confState: ConfState } {
+  const backend = new MemoryBackend();
+  backend.put(Bucket.Meta, metaKey.confState, formatConfState(ready.confState ?? log.mark.confState));
+  const store = new MembershipStore({ backend, localId: 0n, clusterId: 0n, learnersMax, logger: silentLogger });
+  for (const member of ready.members) store.members.set(member.id, member);
+  for (const id of ready.removedMembers) store.removed.add(id);
+  for (const batch of log.batches) {
+    const last = Math.min(batch.lastIndex, lastIndex);
+    for (let index = Math.max(batch.firstIndex, ready.consistentIndex + 1); index <= last; index++) {
+      if (batch.typeOf(index) === EntryType.ConfChange) store.apply(readConfChange(batch.dataOf(index)));
+      if (batch.typeOf(index) === EntryType.ConfChangeV2) store.applyJoint(batch.dataOf(index));
+    }
+  }
+  return { members: store.sortedMembers(), removed: store.removed, confState: store.confState! };
+}
