@@ -104,6 +104,15 @@ test("clears NOSPACE again if it becomes active late and the first attempt was l
   }
 });
 
+test("clears NOSPACE that becomes active after a member that is behind has tried to clear it", () => {
+  const { publisher, actions } = createHarness();
+  const unseen = { low: false, isRaised: false, isOverQuota: false };
+  publisher.membersChanged([self]);
+  for (const change of [{ low: true }, { isBehind: true }, { isBehind: true }, {}, { isRaised: true }])
+    publisher.updateDiskAlarm({ ...unseen, ...change });
+  assert.deepEqual(actions(), [1, 2, 2, 2]);
+});
+
 test("clears the previous run's disk NOSPACE alarm once it is applied, if there is space", () => {
   const shortage = { isSet: true };
   const { publisher, actions } = createHarness("3.7.0", shortage);

@@ -36,6 +36,8 @@ export interface DiskState {
   /** Whether NOSPACE is active for this member. */
   readonly isRaised: boolean;
   readonly isOverQuota: boolean;
+  /** Whether the member has dropped entries, so that the alarm may be active without its knowledge. */
+  readonly isBehind?: boolean;
 }
 
 export class Publisher {
@@ -126,9 +128,9 @@ export class Publisher {
    * Raises NOSPACE while the disk is nearly full, and raises it again if an operator disarms it or the proposal is
    * lost. Clears the alarm once there is space, unless it was raised for the quota.
    */
-  updateDiskAlarm({ low, isRaised, isOverQuota }: DiskState): void {
+  updateDiskAlarm({ low, isRaised, isOverQuota, isBehind = false }: DiskState): void {
     const { logger } = this.#options;
-    const mayBeRaised = isRaised || this.#isRaising;
+    const mayBeRaised = isRaised || isBehind || this.#isRaising;
     this.#isRaising = low && !isRaised;
     if (low || isRaised) this.#isAlarmPending = !isRaised;
     if (low) {
@@ -136,11 +138,11 @@ export class Publisher {
       if (!isRaised) this.#proposeNoSpaceAlarm(alarmActivate);
       if (!isRaised || !isOverQuota) this.#shortage.isSet = true;
     } else if (this.#shortage.isSet) {
-      if (isRaised) logger.info("disk space is available again; clearing alarm");
+      if (isRaised || isBehind) logger.info("disk space is available again; clearing alarm");
       if (mayBeRaised) this.#proposeNoSpaceAlarm(alarmDeactivate);
       // Until this member is published, the previous run's alarm may still be in the unapplied part of the log.
       // This run's may still be on its way, and the proposal that clears it may be lost.
-      if (!isRaised && this.#isPublished && !this.#isAlarmPending) this.#shortage.isSet = false;
+      if (!isRaised && !isBehind && this.#isPublished && !this.#isAlarmPending) this.#shortage.isSet = false;
     }
   }
 

@@ -216,8 +216,8 @@ export class SpaceGuard {
   #updateDiskAlarm(): void {
     const low = (this.#neededAlarm = this.#needsAlarm);
     this.#blindClears = low && this.#hasDropped ? blindClearsMax : Math.max(0, this.#blindClears - 1);
-    const isRaised = this.#isRaised || (!low && this.#blindClears > 0);
-    this.#publisher.updateDiskAlarm({ low, isRaised, isOverQuota: !this.#quota.allows(1) });
+    const [isRaised, isBehind] = [this.#isRaised, this.#blindClears > 0];
+    this.#publisher.updateDiskAlarm({ low, isRaised, isBehind, isOverQuota: !this.#quota.allows(1) });
   }
 
   get #mayRaise(): boolean {
