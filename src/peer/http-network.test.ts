@@ -594,14 +594,14 @@ describe("members on real sockets", () => {
     assert.deepEqual(await call({ topic: "hashKv", revision: 12 }), b.responses.hashKv);
     assert.deepEqual(await call({ topic: "renewLease", id: 2n ** 63n + 1n }), { value: null });
     assert.deepEqual(await call({ topic: "leaseTimeToLive", id: 5n, withKeys: true }), b.responses.leaseTimeToLive);
-    assert.deepEqual(await call({ topic: "promote", id: 7n }), b.responses.promote);
+    assert.deepEqual(await call({ topic: "promote", id: 7n, ifReady: true }), b.responses.promote);
     assert.deepEqual(await call({ topic: "downgradeEnabled" }), { value: false });
     assert.deepEqual(b.requests.slice(2, 7), [
       { topic: "hashKv", revision: 12 },
       { topic: "renewLease", id: 2n ** 63n + 1n },
       { topic: "leaseTimeToLive", id: 5n, withKeys: true },
       { topic: "members" },
-      { topic: "promote", id: 7n, token: undefined, needsAdmin: false },
+      { topic: "promote", id: 7n, token: undefined, needsAdmin: false, ifReady: true },
     ]);
     b.responses = { bid: { value: "backing-off" } };
     const bid = { topic: "bid", id: 2n ** 64n - 1n, priority: 3 } as const;

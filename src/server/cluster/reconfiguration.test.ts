@@ -157,6 +157,13 @@ test("a follower forwards a promotion to the leader and returns its response", (
   assert.deepEqual(harness.results, ["ok"]);
 });
 
+test("a learner that asks for its own promotion requires the leader to check its readiness", () => {
+  const harness = new Harness([member(1n, { isLearner: true }), member(2n)]);
+  harness.isLeader = false;
+  harness.subject.promote(1n, harness.recordResult);
+  assert.deepEqual(harness.peers.pending[0]!.request, { topic: "promote", id: 1n, token: undefined, ifReady: true });
+});
+
 /** Returns the error with which `request` is rejected, or "ok" if it is proposed. `connectedMs` is by peer ID. */
 function outcomeOf(
   members: readonly Member[],

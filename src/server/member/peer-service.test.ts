@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ErrLearnerNotReady } from "../../proto/errors/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { message } from "../../peer/messages.test-support.js";
 import { MemberCore } from "./member-core.js";
@@ -8,7 +9,7 @@ import { PeerService } from "./peer-service.js";
 
 async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 
-test("keeps the file of a snapshot received twice only until it is installed", async () => {
+function createService(): { harness: MemberHarness; core: MemberCore; service: PeerService; dropped: number[] } {
   const wal = {
     append: () => {},
     appendSnapshotMark: () => {},
@@ -31,6 +32,25 @@ test("keeps the file of a snapshot received twice only until it is installed", a
     },
     removed: () => {},
   });
+  return { harness, core, service, dropped };
+}
+
+test("a rejoining member is promoted only once it is ready to vote", (t) => {
+  const { core, service } = createService();
+  t.mock.getter(core, "isLeader", () => true);
+  const steps = ["catch up", null];
+  t.mock.method(core.cluster.readiness, "check", (_: unknown, done: (step: unknown) => void) => done(steps.shift()));
+  const promotions = t.mock.method(core.cluster.reconfiguration, "promoteAsLeader", () => {}).mock;
+  const responses: unknown[] = [];
+  for (const expected of [0, 1]) {
+    service.handleRequest({ topic: "promote", id: 2n, ifReady: true }, (response) => responses.push(response));
+    assert.equal(promotions.callCount(), expected);
+  }
+  assert.deepEqual(responses, [{ error: new ErrLearnerNotReady() }]);
+});
+
+test("keeps the file of a snapshot received twice only until it is installed", async () => {
+  const { harness, service, dropped } = createService();
   const confState = { ...emptyConfState, voters: [1n, 2n, 3n] };
   const snapshot = { index: 50, term: 2, confState, data: new Uint8Array(0) };
   const receive = (): Promise<void> => service.receiveSnapshot(message("snapshot", { snapshot }), noBytes());
