@@ -42,10 +42,28 @@ async function start(t: TestContext, commands = [ours]): Promise<[Client, Cluste
   return [client, cluster.members[0]!, cluster];
 }
 
-/** Puts up to `count` values, and returns the first error's message, or null. */
-async function flood(client: Client, keyOf: (i: number) => string, count = 20_000): Promise<string | null> {
+const inUseBytesOf = async (member: ClusterMember): Promise<number> => Number((await member.status())["dbSizeInUse"]);
+
+/**
+ * Makes up to `count` puts of at least the size of `value`, and returns the first error's message, or null. The size in
+ * use counts only committed puts, so it waits for those: on a slow disk, more than this small quota could be uncommitted.
+ */
+async function flood(
+  client: Client,
+  member: ClusterMember,
+  keyOf: (i: number) => string,
+  count = 20_000,
+  data = value,
+): Promise<string | null> {
+  const putsAhead = 50;
+  const startBytes = await inUseBytesOf(member);
   try {
-    for (let i = 0; i < count; i++) await client.put(keyOf(i), value);
+    for (let i = 0; i < count; i++) {
+      const bytesMin = startBytes + (i - putsAhead) * value.length;
+      if (i % putsAhead === 0)
+        await until(async () => (await inUseBytesOf(member)) >= bytesMin, "the puts are committed");
+      await client.put(keyOf(i), data);
+    }
     return null;
   } catch (error) {
     return (error as Error).message;
@@ -62,8 +80,6 @@ async function compact(client: Client, member: ClusterMember): Promise<void> {
 const metricOf = (member: ClusterMember, name: string, prefix: string): Promise<number> =>
   readMetric(member.clientPort, `${name}\\{prefix="${prefix}"\\}`);
 
-const inUseBytesOf = async (member: ClusterMember): Promise<number> => Number((await member.status())["dbSizeInUse"]);
-
 test("a workload that fits the quota is warned about but not restricted, although its file is larger", async (t) => {
   const [client, member] = await start(t);
   // Each value takes two pages here, and about 4,300 bytes in etcd.
@@ -75,15 +91,15 @@ test("a workload that fits the quota is warned about but not restricted, althoug
 
 test("the flooded prefix is restricted at the quota, until the database is just below it again", async (t) => {
   const [client, member] = await start(t);
-  assert.equal(await flood(client, (i) => `/large/${i}`, 700), null);
-  assert.equal(await flood(client, (i) => `/flood/${i}`), containing("/flood/"));
+  assert.equal(await flood(client, member, (i) => `/large/${i}`, 700), null);
+  assert.equal(await flood(client, member, (i) => `/flood/${i}`), containing("/flood/"));
   assert.ok((await inUseBytesOf(member)) >= quotaBytes);
   await member.member!.waitForLog("a prefix is filling the database");
   assert.equal(await metricOf(member, "etcd_contained_prefix", "/flood/"), 1);
   assert.equal(await metricOf(member, "etcd_largest_prefix_bytes", "/large/"), 700 * (value.length + 10) - 110);
   assert.equal(await readMetric(member.clientPort, "etcd_contained_requests_total"), 1);
 
-  assert.equal(await flood(client, (i) => `/large/${i}`, 50), null);
+  assert.equal(await flood(client, member, (i) => `/large/${i}`, 50), null);
   const key = base64("/flood/0");
   const nested = { success: [{ request_txn: { failure: [{ request_put: { key } }] } }] };
   await assert.rejects(member.call("KV/Txn", nested), /are filling the database/);
@@ -104,15 +120,15 @@ test("the flooded prefix is restricted at the quota, until the database is just 
 
 test("a key's old revisions count, and a restart neither lifts the restriction nor renews the reserve", async (t) => {
   const [client, member] = await start(t);
-  assert.equal(await flood(client, () => "run8status"), containing("run8status"));
-  assert.equal(await flood(client, (i) => `second${i}`, 80), null);
+  assert.equal(await flood(client, member, () => "run8status"), containing("run8status"));
+  assert.equal(await flood(client, member, (i) => `second${i}`, 80), null);
   await member.member!.stop();
   await member.relaunch().ready();
   await member.member!.waitForLog("a prefix is filling the database");
   await assert.rejects(member.put("run8status", ""), /are filling the database/);
-  await flood(client, (i) => `second${i}`, 40);
+  await flood(client, member, (i) => `second${i}`, 40);
   await member.member!.waitForLog("containment cannot keep it writable");
-  assert.equal(await flood(client, () => otherKey, 1), noSpace);
+  assert.equal(await flood(client, member, () => otherKey, 1), noSpace);
   assert.notDeepEqual(await alarmsOf(member), []);
 
   await member.member!.stop();
@@ -126,13 +142,11 @@ test("a key's old revisions count, and a restart neither lifts the restriction n
 
 test("deleting a flood of long keys at once does not use the reserve", async (t) => {
   const [client, member] = await start(t);
-  await assert.rejects(async () => {
-    for (let i = 0; ; i++) await client.put(`/flood/${i}/${value}`, "");
-  }, /are filling the database/);
+  assert.equal(await flood(client, member, (i) => `/flood/${i}/${value}`, 2000, ""), containing("/flood/"));
   await member.call("KV/DeleteRange", { key: base64("/flood/"), range_end: base64("/flood0") });
-  assert.equal(await flood(client, (i) => `/others/${i}`, 50), null);
+  assert.equal(await flood(client, member, (i) => `/others/${i}`, 50), null);
   await until(async () => (await inUseBytesOf(member)) > 1.9 * quotaBytes, "the size has doubled");
-  assert.equal(await flood(client, (i) => `/others/${i}`, 20), null);
+  assert.equal(await flood(client, member, (i) => `/others/${i}`, 20), null);
   await compact(client, member);
   await client.put("/flood/0", "");
   assert.deepEqual(await alarmsOf(member), []);
@@ -140,41 +154,41 @@ test("deleting a flood of long keys at once does not use the reserve", async (t)
 
 test("growth without a responsible prefix raises NOSPACE, as in etcd", async (t) => {
   const [client, member] = await start(t);
-  assert.equal(await flood(client, () => randomUUID(), 2000), noSpace);
+  assert.equal(await flood(client, member, () => randomUUID(), 2000), noSpace);
   assert.notDeepEqual(await alarmsOf(member), []);
 });
 
 test("the only application gets etcd's error and alarm", async (t) => {
   const [client, member] = await start(t);
   await member.call("KV/DeleteRange", { key: base64(otherKey) });
-  assert.equal(await flood(client, (i) => `/app/${i}`, 2000), noSpace);
+  assert.equal(await flood(client, member, (i) => `/app/${i}`, 2000), noSpace);
   assert.notDeepEqual(await alarmsOf(member), []);
 });
 
 test("every member restricts the prefix: a follower, a new leader, and one that has not seen the flood", async (t) => {
-  const [client, , cluster] = await start(t, [ours, ours, ours]);
-  assert.equal(await flood(client, (i) => `/large/${i}`, 600), null);
-  assert.equal(await flood(client, (i) => `/flood/${i % 5}`), containing("/flood/"));
-  assert.equal(await flood(client, (i) => `/large/${i}`, 20), null);
+  const [client, member, cluster] = await start(t, [ours, ours, ours]);
+  assert.equal(await flood(client, member, (i) => `/large/${i}`, 600), null);
+  assert.equal(await flood(client, member, (i) => `/flood/${i % 5}`), containing("/flood/"));
+  assert.equal(await flood(client, member, (i) => `/large/${i}`, 20), null);
   const leader = await cluster.leader();
   const [follower, forgetful] = cluster.members.filter((each) => each !== leader) as [ClusterMember, ClusterMember];
   await forgetful.member!.stop();
   await forgetful.relaunch().ready();
   await leader.call("Maintenance/MoveLeader", { targetID: await follower.id() });
-  for (const member of cluster.members) {
-    await member.member!.waitForLog("a prefix is filling the database");
-    await member.callWithRetry("KV/Put", { key: base64(otherKey) });
-    await assert.rejects(member.put("/flood/0", ""), /are filling the database/);
+  for (const each of cluster.members) {
+    await each.member!.waitForLog("a prefix is filling the database");
+    await each.callWithRetry("KV/Put", { key: base64(otherKey) });
+    await assert.rejects(each.put("/flood/0", ""), /are filling the database/);
   }
   assert.deepEqual(await alarmsOf(leader), []);
 });
 
 test("the commands of docs/containment.md print what the page shows", async (t) => {
   const [client, member] = await start(t);
-  assert.equal(await flood(client, (i) => `/config/${i}`, 300), null);
+  assert.equal(await flood(client, member, (i) => `/config/${i}`, 300), null);
   await member.call("KV/DeleteRange", { key: base64(otherKey) });
   await member.call("KV/Compact", { revision: String(await client.put("/config/last", "")), physical: true });
-  assert.equal(await flood(client, (i) => `/jobs/${i}`), containing("/jobs/"));
+  assert.equal(await flood(client, member, (i) => `/jobs/${i}`), containing("/jobs/"));
   const lines = (await blocksOf("containment.md", "console")).join("").split("\n");
   const script = lines.flatMap((line) => (line.startsWith("$ ") ? line.slice(2) : [])).join("\n");
   const env = {
@@ -190,8 +204,8 @@ test("the commands of docs/containment.md print what the page shows", async (t) 
 /** Checks that a member without containment stops the cluster at its quota, and that no member's data differs. */
 async function checkMixedCluster(t: TestContext, other: readonly string[]): Promise<void> {
   const [client, member, cluster] = await start(t, [ours, ours, [...other]]);
-  assert.match((await flood(client, (i) => `/flood/${i}`))!, /database space exceeded/);
-  assert.equal(await flood(client, () => otherKey, 1000), noSpace);
+  assert.match((await flood(client, member, (i) => `/flood/${i}`))!, /database space exceeded/);
+  assert.equal(await flood(client, member, () => otherKey, 1000), noSpace);
   const otherId = await cluster.members[2]!.id();
   await until(async () => JSON.stringify(await alarmsOf(member)).includes(otherId), "that member raises the alarm");
   const { header } = await member.call("KV/Range", { key: base64(otherKey) });
