@@ -213,6 +213,15 @@ const examples: Readonly<Record<string, Example>> = {
       file("src/low/a.test.ts", "process.env"),
     ],
   },
+  "tests take their seeds and programs from the shared helpers": {
+    rule: rules.testSettingFindings,
+    bad: [
+      file("src/low/a.test.ts", 'Number(process.env["SEED"] ?? 1)'),
+      file("test/a.ts", "const { SEED, LONG } = process.env;"),
+      file("test/a.ts", 'join(packageRoot, "dist", "bin", "etcdctl")'),
+    ],
+    good: [file("test/a.ts", "const { SEEDS } = process.env; chooseSeed(7);")],
+  },
   "no machine-specific paths or registries": {
     rule: rules.machineFindings,
     bad: [

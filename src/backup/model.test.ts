@@ -8,15 +8,13 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { packageRoot } from "../platform/base/index.js";
+import { chooseSeeds } from "../platform/base/seed.test-support.js";
 import { runModel } from "./model-run.test-support.js";
 
-const seedOverride = Number(process.env["SEED"]);
 const seedCount = process.env["LONG"] === "1" ? 2000 : 32;
 /** 1570: the clock goes back within a log file that no head records. */
 const regressionSeeds = [1570];
-const seeds = Number.isNaN(seedOverride)
-  ? [...Array.from({ length: seedCount }, (_, i) => i + 1), ...regressionSeeds]
-  : [seedOverride];
+const seeds = chooseSeeds(seedCount, regressionSeeds);
 
 test("every restore equals the source or fails, and retention keeps the window", async () => {
   const totals = { restored: 0, rejected: 0, deleted: 0, conflicts: 0 };

@@ -11,6 +11,7 @@ import { test, type TestContext } from "node:test";
 import {
   chooseSeed,
   etcdBinaries,
+  isReplay,
   ourCommand,
   packageRoot,
   Prng,
@@ -144,7 +145,7 @@ test("rejects writes over the quota, and raises and clears the alarm, as etcd do
   assert.equal(mismatches.length, 0, mismatches.map(report).join("\n"));
 });
 
-if (process.env["SEED"] === undefined) {
+if (!isReplay()) {
   for (const { seed, operations } of readSeeds()) {
     test(`regression seed ${seed}`, { skip }, (t) => checkSeed(t, seed, operations));
   }

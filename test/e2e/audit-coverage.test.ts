@@ -12,7 +12,7 @@ import {
   GrpcStream,
   HttpClient,
   LineStream,
-  packageRoot,
+  ourBinaries,
   rpcTypes,
   temporaryDirOf,
   until,
@@ -154,7 +154,7 @@ test("the line for a tenant change includes the setting", async (t) => {
     ["role anonymous guest", setting("anonymous", { role: "guest" })],
   ];
   for (const name of ["guest", "reader"]) await callAt(member.port, "Auth/RoleAdd", { name });
-  const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");
+  const { etcdctl } = ourBinaries;
   for (const [command] of changes) {
     const { code, stderr } = await runProgram(etcdctl, [`--endpoints=127.0.0.1:${member.port}`, ...command.split(" ")]);
     assert.equal(code, 0, stderr);

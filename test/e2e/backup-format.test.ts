@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { openBackupStore, readHistories, restoreState } from "../../src/backup/index.js";
 import { BackupStateBuilder } from "../../src/server/index.js";
-import { packageRoot, temporaryDir, type TemporaryDir } from "../support/index.js";
+import { ourBinaries, packageRoot, temporaryDir, type TemporaryDir } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
 const fixture = join(packageRoot, "test", "fixtures", "backup-e226809");
@@ -22,8 +22,7 @@ before(async () => void (scratch = await temporaryDir()));
 after(() => scratch.remove());
 
 const newPath = (): string => join(scratch.path, String(paths++));
-const etcdutl = (...args: string[]): ReturnType<typeof runProgram> =>
-  runProgram(join(packageRoot, "dist", "bin", "etcdutl"), args, {});
+const etcdutl = (...args: string[]): ReturnType<typeof runProgram> => runProgram(ourBinaries.etcdutl, args, {});
 
 /** Copies the first history to a new location. Returns the location and its files, in the order log, db, log, db. */
 function copyOfHistory(): { readonly location: string; readonly files: readonly string[] } {

@@ -28,8 +28,8 @@ import {
   longTimeoutFlags,
   Member,
   optionsWithFixedIds,
+  ourBinaries,
   ourCommand,
-  packageRoot,
   temporaryDir,
   test,
   until,
@@ -93,7 +93,7 @@ class Site {
   }
 
   etcdutl(...args: readonly string[]): ReturnType<typeof runProgram> {
-    return runProgram(join(packageRoot, "dist", "bin", "etcdutl"), args, { env: this.env });
+    return runProgram(ourBinaries.etcdutl, args, { env: this.env });
   }
 
   snapshot(...args: readonly string[]): ReturnType<typeof runProgram> {

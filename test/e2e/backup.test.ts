@@ -11,6 +11,7 @@ import {
   callOn,
   GrpcClient,
   Member,
+  ourBinDir,
   packageRoot,
   Prng,
   temporaryDir,
@@ -26,7 +27,7 @@ import { assertShownOutput } from "./tools/shown-output.js";
 
 const skip = process.platform === "linux" ? false : "needs several loopback addresses";
 const net = `127.${1 + (process.pid % 250)}.${1 + (Math.floor(process.pid / 250) % 250)}`;
-const PATH = `${join(packageRoot, "dist", "bin")}:${process.env["PATH"]}`;
+const PATH = `${ourBinDir}:${process.env["PATH"]}`;
 const serving: Member[] = [];
 
 const bucket = new Bucket();
@@ -252,7 +253,7 @@ test("restores a single member, also to an earlier state, and backs it up to an 
 });
 
 test("restores a cluster, whose backup continues without a gap when the leader is killed", { skip }, async (t) => {
-  const operator = new Operator(dir.path, join(packageRoot, "dist", "bin"));
+  const operator = new Operator(dir.path, ourBinDir);
   t.after(() => operator.killMembers());
   const steps = [...commands.slice(6, 8), ...(await blocksOf("recovery.md", "sh", "Start the restored members"))];
   const restore = withoutTls(steps.join("")).replaceAll("/mnt/backup/", localize("/mnt/backup/"));

@@ -11,18 +11,18 @@ import {
   callAt,
   etcdBinaries,
   etcdVersion,
+  ourBinaries,
   previousEtcdVersion,
   Member,
   optionsWithFixedIds,
   ourCommand,
-  packageRoot,
   temporaryDir,
   type EtcdBinaries,
 } from "../support/index.js";
 import { blocksOf } from "./cluster/operator.js";
 import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 
-const etcdutl = join(packageRoot, "dist", "bin", "etcdutl");
+const { etcdutl } = ourBinaries;
 const dir = await temporaryDir();
 after(() => dir.remove());
 const at = (name: string): string => join(dir.path, name);

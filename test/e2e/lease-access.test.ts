@@ -13,7 +13,7 @@ import {
   longTimeoutFlags,
   Member,
   optionsWithFixedIds,
-  ourCommand,
+  sourceBinaries,
   temporaryDir,
   until,
   type JsonObject,
@@ -34,7 +34,7 @@ test("renewals are accepted and rejected while the apply thread is blocked", asy
   const { path, remove } = await temporaryDir();
   const [block, hook] = [join(path, "block"), join(path, "hook.cjs")];
   await writeFile(hook, blockingHook(block));
-  const command = [process.execPath, "--require", hook, ...ourCommand()];
+  const command = [process.execPath, "--require", hook, sourceBinaries.etcd];
   const options = await optionsWithFixedIds(command, join(path, "data"), [...longTimeoutFlags, "--bcrypt-cost=4"]);
   let member = await Member.start(options);
   const client = new GrpcClient(member.port);

@@ -13,13 +13,13 @@ import {
   encodeMessage,
   freePorts,
   GrpcStream,
+  sourceBinaries,
   type JsonObject,
   LineStream,
   Member,
   type MemberOptions,
   nodeBinDir,
   nodeVersions,
-  ourCommand,
   temporaryDir,
   type TemporaryDir,
 } from "../support/index.js";
@@ -91,7 +91,7 @@ for (const version of nodeVersions) {
     if (node === null) return t.skip(`skipped: no Node ${version} for this platform`);
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     const env = { PATH: [node, process.env["PATH"]].join(delimiter) };
-    const options = { command: ourCommand(), dataDir: dir.path, clientPort, peerPort, env };
+    const options = { command: [sourceBinaries.etcd], dataDir: dir.path, clientPort, peerPort, env };
     const first = await start(options);
     assert.match(await first.waitForLog("starting an etcd server"), new RegExp(`Node\\.js v${version}`));
     const names = Array.from({ length: keys }, (_, index) => `k${String(index).padStart(4, "0")}`);

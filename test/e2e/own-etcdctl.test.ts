@@ -8,7 +8,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { dirname, join, parse } from "node:path";
 import { after, before, test } from "node:test";
-import { etcdBinaries, etcdctlGuide, ourCommand, packageRoot, temporaryDir } from "../support/index.js";
+import { etcdBinaries, etcdctlGuide, ourCommand, packageRoot, sourceBinaries, temporaryDir } from "../support/index.js";
 import { examplesOf, mask, sections, words, type Step } from "./etcdctl-steps.js";
 import { withoutDescriptions } from "./help-pages.js";
 import { ownEtcdctl, runOwnEtcdctl, withoutExtensions } from "./own-etcdctl.js";
@@ -208,7 +208,11 @@ for (const [name, steps] of Object.entries({ help, ...sections, "etcd's guide": 
 
 test("own etcdctl: get does not load HTTP/2, TLS or crypto, which would slow its start", { skip }, async () => {
   const showModules = "process.on('exit', () => process.stderr.write(process.moduleLoadList.join()))";
-  const args = [`--import=data:text/javascript,${showModules}`, ownEtcdctl, `--endpoints=${pair!.ours.endpoint}`];
+  const args = [
+    `--import=data:text/javascript,${showModules}`,
+    sourceBinaries.etcdctl,
+    `--endpoints=${pair!.ours.endpoint}`,
+  ];
   const { code, stderr } = await runProgram(process.execPath, [...args, "get", "x"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /NativeModule vm\b/);

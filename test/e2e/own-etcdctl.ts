@@ -1,12 +1,11 @@
 /** Helpers for our etcdctl: the path of its executable, and a way to run it inside the test process. */
-import { join } from "node:path";
 import { complete, execute } from "../../src/tools/cli/index.js";
 import { etcdctl } from "../../src/tools/etcdctl/index.js";
-import { packageRoot } from "../support/index.js";
+import { ourBinaries } from "../support/index.js";
 import { runInProcess } from "./run-in-process.js";
 import { programEnv, type ProgramResult } from "./pair.js";
 
-export const ownEtcdctl = join(packageRoot, "dist", "bin", "etcdctl");
+export const ownEtcdctl = ourBinaries.etcdctl;
 
 export const runOwnEtcdctl = (args: readonly string[], stdin: string | Uint8Array = ""): Promise<ProgramResult> =>
   runInProcess(stdin, () => {

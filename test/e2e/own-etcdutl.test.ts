@@ -13,8 +13,8 @@ import {
   etcdBinaries,
   Member,
   optionsWithFixedIds,
+  ourBinDir,
   ourCommand,
-  packageRoot,
   temporaryDir,
   type TemporaryDir,
 } from "../support/index.js";
@@ -24,7 +24,7 @@ import { programEnv, runProgram, type ProgramResult } from "./pair.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : false;
-const ownTool = (name: string): string => join(packageRoot, "dist", "bin", name);
+const ownTool = (name: string): string => join(ourBinDir, name);
 
 let dir: TemporaryDir;
 const tempPath = (name: string): string => join(dir.path, name);

@@ -18,6 +18,7 @@ import {
   Member,
   ourCommand,
   readStatus,
+  sourceBinaries,
   temporaryDir,
   test,
   waitForStorageVersion,
@@ -196,7 +197,7 @@ test("a rejected start does not terminate the apply thread, which would abort wh
   const [pipe, hook] = [join(dir, "pipe"), join(dir, "hook.cjs")];
   execFileSync("mkfifo", [pipe]);
   await writeFile(hook, blockApplyThreadHook(pipe));
-  const options = await newOptions([process.execPath, "--require", hook, ...ours]);
+  const options = await newOptions([process.execPath, "--require", hook, sourceBinaries.etcd]);
   const exitCodes = { "--no-such-flag": 2, "--log-level=loud": 2, "--election-timeout=400": 1, "--version=true": 0 };
   for (const [flag, expected] of Object.entries(exitCodes)) {
     const { code, log } = await waitForExit(Member.launchBare(options, [flag]));

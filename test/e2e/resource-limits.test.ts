@@ -20,8 +20,8 @@ import {
   Member,
   MemoryCgroup,
   optionsWithFixedIds,
+  ourBinaries,
   ourCommand,
-  packageRoot,
   temporaryDir,
   temporaryDirOf,
   test,
@@ -103,7 +103,7 @@ async function callOnce(port: number, method: string, request: Uint8Array): Prom
 
 async function etcdctl(port: number, ...args: string[]): Promise<void> {
   const flags = [`--endpoints=127.0.0.1:${port}`, "--command-timeout=10m", "--dial-timeout=1m"];
-  await promisify(execFile)(join(packageRoot, "dist", "bin", "etcdctl"), [...flags, ...args]);
+  await promisify(execFile)(ourBinaries.etcdctl, [...flags, ...args]);
 }
 
 function assertWithinLimit(t: TestContext, peakBytes: number): void {

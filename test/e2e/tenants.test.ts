@@ -3,7 +3,6 @@
  * with a member that runs etcd.
  */
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { after } from "node:test";
 import { EtcdClient, renewals, Watch } from "../../src/client/index.js";
 import { decodeLeaseGrantResponse, encodeLeaseGrantRequest, encodePutRequest } from "../../src/proto/index.js";
@@ -11,8 +10,8 @@ import {
   base64,
   Cluster,
   etcdTest,
+  ourBinaries,
   ourCommand,
-  packageRoot,
   readMetric,
   stableLeaderFlags,
   test,
@@ -21,7 +20,7 @@ import {
 } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
-const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");
+const { etcdctl } = ourBinaries;
 const ours = ourCommand();
 const cluster = await Cluster.start([ours], stableLeaderFlags);
 after(() => cluster.stop());

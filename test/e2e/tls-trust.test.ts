@@ -16,8 +16,8 @@ import { draft } from "../fuzz/certificates/scenario.js";
 import {
   freePorts,
   Member,
+  ourBinaries,
   ourCommand,
-  packageRoot,
   runWithOwnDns,
   temporaryDir,
   temporaryDirOf,
@@ -48,7 +48,7 @@ async function startMember(
 }
 
 const etcdctl = (args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<ProgramResult> =>
-  runProgram(join(packageRoot, "dist", "bin", "etcdctl"), args, { env: { ...programEnv, ...env } });
+  runProgram(ourBinaries.etcdctl, args, { env: { ...programEnv, ...env } });
 
 test("SSL_CERT_FILE and SSL_CERT_DIR select the CAs of --client-cert-auth and of etcdctl", async (t) => {
   const directory = temporaryDirOf(t);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseEtcdUrl, SeededPrng, tryParse } from "../../src/platform/base/index.js";
+import { chooseSeed } from "../../src/platform/base/seed.test-support.js";
 import { Oracle } from "./oracle.js";
 
 const cases = process.env["LONG"] === "1" ? 1_000_000 : 30_000;
@@ -38,7 +39,7 @@ test("accepts the URLs that etcd accepts, with the same text, host and port", as
   const oracle = await Oracle.start();
   if (oracle === undefined) return t.skip("Go is missing");
   t.after(() => oracle.stop());
-  const prng = new SeededPrng(Number(process.env["SEED"] ?? 1));
+  const prng = new SeededPrng(chooseSeed());
   const differences: unknown[] = [];
   let accepted = 0;
   const compare = async (given: string): Promise<void> => {

@@ -2,17 +2,18 @@
  * Runs clusters under message loss, reordering and duplication, partitions, crashes, slow disks and configuration
  * changes, all derived from a seed. safety.ts checks every step. The faults then end, and every member must catch up.
  *
- * `RAFT_SEED` is the first seed, and `RAFT_SEEDS` the number of runs.
+ * `RAFT_SEED` or `SEED` is the first seed, and `RAFT_SEEDS` the number of runs.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { chooseSeed } from "../../src/platform/base/seed.test-support.js";
 import type { ConfState } from "../../src/proto/index.js";
 import { applyChange, change } from "./changes.js";
 import { Cluster, T } from "./cluster.js";
 import type { Member } from "./member.js";
 
 const seeds = Number(process.env["RAFT_SEEDS"] ?? 300);
-const firstSeed = Number(process.env["RAFT_SEED"] ?? 1);
+const firstSeed = Number(process.env["RAFT_SEED"] ?? chooseSeed());
 const stepsPerSeed = 3000;
 const ids = [1n, 2n, 3n, 4n, 5n];
 

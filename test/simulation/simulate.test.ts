@@ -30,7 +30,7 @@ interface Run {
 
 const simulate = async (args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Run> => {
   const child = spawn(process.execPath, [tree.simulationModule("simulate"), ...args], {
-    env: { ...process.env, ...env },
+    env: { ...process.env, SEED: undefined, ...env },
     stdio: ["ignore", "pipe", "pipe"],
     timeout: 500_000,
   });

@@ -37,7 +37,7 @@ interface TestResult {
   readonly outcome: Exclude<Outcome, "uncounted">;
   readonly name: string;
   readonly file: string | undefined;
-  /** The failure message, or the duration of a slow test. Otherwise empty. */
+  /** The failure message, the reason for a skip, or the duration of a slow test. Otherwise empty. */
   readonly text: string;
   readonly error: unknown;
 }
@@ -51,6 +51,8 @@ function resultOf(kind: "pass" | "fail", event: TestEvent): TestResult | null {
     const reason = kind === "pass" ? "the file contains no tests" : inspect(result.error, { depth: 4 });
     return { ...result, text: `${name}\n${reason.replace(/^/gm, "    ")}\n` };
   }
+  if (outcome === "skipped")
+    return { ...result, text: `  skipped: ${name}${typeof event.skip === "string" ? `: ${event.skip}` : ""}\n` };
   const ms = event.details.duration_ms ?? 0;
   return { ...result, text: ms > slowMs ? `  slow: ${name}: ${(ms / 1000).toFixed(1)} s\n` : "" };
 }

@@ -142,7 +142,7 @@ function environmentOf(suite: Suite): NodeJS.ProcessEnv {
   if (extraCas !== undefined) env["CALLERS_EXTRA_CA_CERTS"] = extraCas;
   if (suite.tier !== null) env["TEST_TIER"] = suite.tier;
   if (suite.kind === "node" && suite.usesBundledNode === true) env["BUNDLED_NODE"] = "1";
-  return env;
+  return { ...env, ...suite.env };
 }
 
 /** Runs the suite. Never throws: any problem counts as at least one failure in the result. */

@@ -14,6 +14,7 @@
  * hung and every test file belongs to a suite.
  */
 import { availableParallelism } from "node:os";
+import { givenSeed } from "../../src/platform/base/seed.test-support.js";
 import { killRunning, runSuite, type SuiteResult } from "./run-suite.js";
 import { runConcurrently } from "./scheduler.js";
 import { allSuites, suitesOfTier, testFiles, type Suite } from "./suites.js";
@@ -97,6 +98,8 @@ async function runAll(suites: readonly Suite[]): Promise<SuiteResult[]> {
 /** Runs the suites that the arguments select and returns the exit status. */
 export async function main(args: readonly string[]): Promise<number> {
   stopOnSignals();
+  // Resolves SEED=new, so that all suites, including those in Rust, receive the same number.
+  givenSeed();
   const suites = allSuites();
   const chosen = chosenSuites(suites, args);
   if (chosen === undefined) {

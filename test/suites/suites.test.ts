@@ -168,15 +168,17 @@ describe("the tiers", () => {
     assert.equal(new Set(output.match(/npm test must not need [^:]+/g)).size, 5);
   });
 
-  test("missing Go is a reason to skip, except in CI", async () => {
+  test("missing Go or a failed mount is a reason to skip, except in CI", async () => {
     for (const [ci, counts] of [
-      ["", { passed: 0, failed: 0, skipped: 3 }],
-      ["true", { passed: 0, failed: 3, skipped: 0 }],
+      ["", { passed: 0, failed: 0, skipped: 5 }],
+      ["true", { passed: 0, failed: 5, skipped: 0 }],
     ] as const) {
       const text = `import * as support from ${JSON.stringify(support)};
         Object.assign(process.env, ${JSON.stringify({ CI: ci, PATH: "", XDG_CACHE_HOME: directory })});
         support.etcdTest("etcd", async () => {});
         test("etcd 3.4", async (t) => t.skip((await support.etcdRelease("3.4.16")).reason));
+        test("tmpfs", (t) => t.skip(support.SmallDisk.mount("missing", 1)));
+        test("ext4", (t) => t.skip(support.FreezableDisk.mount("missing", "missing/image", 1)));
         test("Go", async (t) => (await support.alertsProgram()) ?? t.skip());`;
       assert.deepEqual((await runFiles([text], { tier: "extended" })).counts, counts);
     }
@@ -345,6 +347,14 @@ describe("running", () => {
     );
     assert.deepEqual(counts, { passed: 3, failed: 0, skipped: 1 });
     assert.equal(problem, undefined);
+  });
+
+  test("a skipped suite is counted, and listed with its reason", async () => {
+    const text = 'import { describe } from "node:test"; describe("a", { skip: "no disk" }, () => test("b", () => {}));';
+    let output = "";
+    const { counts } = await runFiles([text], { write: (more) => void (output += more) });
+    assert.deepEqual(counts, { passed: 0, failed: 0, skipped: 1 });
+    assert.match(output, /skipped: a .*: no disk/);
   });
 
   test("a failing test, a crash, a file without tests and an early exit are failures", async () => {

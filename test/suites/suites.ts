@@ -18,6 +18,8 @@ interface Common {
   readonly quick: boolean;
   /** The tier that a command belongs to, or that a suite of test files is restricted to. Null: both. */
   readonly tier: Tier | null;
+  /** Variables to set or, if undefined, to remove. */
+  readonly env?: NodeJS.ProcessEnv;
 }
 
 /** A suite is a list of node:test files, a run of `cargo test`, or a command that passes or fails as a whole. */

@@ -40,7 +40,8 @@ const isFile = ({ name, file }: TestEvent): boolean => file !== undefined && nam
 export function outcomeOf(kind: "pass" | "fail", event: TestEvent): Outcome {
   if (isFile(event)) return "failed";
   if (kind === "fail" && failureType(event.details.error) === "subtestsFailed") return "uncounted";
-  if (event.details.type === "suite") return kind === "fail" ? "failed" : "uncounted";
+  // A skipped suite does not register its tests, so it counts in their place.
+  if (event.details.type === "suite" && !isMarked(event.skip)) return kind === "fail" ? "failed" : "uncounted";
   if (isMarked(event.skip) || isMarked(event.todo)) return "skipped";
   return kind === "pass" ? "passed" : "failed";
 }

@@ -45,7 +45,7 @@ export function failInCi(missing: string): void {
     throw new Error(`${missing}, and CI=true does not allow skipping the tests that need it`);
 }
 
-const binariesIn = (dir: string): EtcdBinaries => ({
+export const binariesIn = (dir: string): EtcdBinaries => ({
   etcd: join(dir, "etcd"),
   etcdctl: join(dir, "etcdctl"),
   etcdutl: join(dir, "etcdutl"),

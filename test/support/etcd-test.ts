@@ -1,18 +1,10 @@
 /** Registers tests that use a real etcd's programs, in files that also have self-contained tests. */
-import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 import { etcdBinaries, type EtcdBinaries } from "./etcd-cache.js";
-import { packageRoot } from "./package-root.js";
+import { ourBinaries } from "./programs.js";
 
 type Body = (t: TestContext, programs: EtcdBinaries) => Promise<void>;
-
-const ourProgram = (name: string): string => join(packageRoot, "dist", "bin", name);
-export const ourBinaries: EtcdBinaries = {
-  etcd: ourProgram("etcd"),
-  etcdctl: ourProgram("etcdctl"),
-  etcdutl: ourProgram("etcdutl"),
-};
 
 /** Registers an extended test that receives etcd's programs. It is skipped where Go is missing. */
 export function etcdTest(name: string, body: Body): void {

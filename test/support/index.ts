@@ -24,7 +24,7 @@ export {
   type EtcdBinaries,
 } from "./etcd-cache.js";
 export { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
-export { etcdTest, ourBinaries, testWithBoth } from "./etcd-test.js";
+export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { canMockLimits, MemoryCgroup, withMockLimits } from "./cgroup.js";
 export { Cluster, ClusterMember, clusterStarter, stableLeaderFlags } from "./cluster.js";
@@ -65,7 +65,9 @@ export { npmTools } from "./npm-cache.js";
 export { npmEnvironment } from "./npm-environment.js";
 export { anonymousMemoryBytes, sleepCount, socketCount } from "./process-stats.js";
 export { pythonWith } from "./python-cache.js";
-export { chooseSeed, newSeed, Prng } from "./prng.js";
+export { Prng } from "./prng.js";
+export { ourBinaries, ourBinDir, sourceBinaries } from "./programs.js";
+export { chooseSeed, isReplay, newSeed } from "../../src/platform/base/seed.test-support.js";
 export {
   base64,
   decodeMessage,

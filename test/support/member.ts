@@ -5,11 +5,10 @@
 import { spawn, type ChildProcessByStdio } from "node:child_process";
 import { existsSync } from "node:fs";
 import { createServer, type Server } from "node:net";
-import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { memberFlags } from "../../src/testing/member-flags.js";
-import { packageRoot } from "./package-root.js";
+import { ourBinaries } from "./programs.js";
 import { memberFailedLine, portTaken } from "./retries.js";
 import { hangMs } from "./until.js";
 
@@ -119,9 +118,9 @@ export const freePorts = async (count: number): Promise<number[]> => {
 export const ourCommand = (): readonly string[] => {
   const given = process.env["OURS"];
   if (given !== undefined && given !== "") return given.split(" ");
-  const shim = join(packageRoot, "dist", "bin", "etcd");
-  if (!existsSync(shim)) throw new Error(`${shim} is missing: npm run build`);
-  return [shim];
+  const { etcd } = ourBinaries;
+  if (!existsSync(etcd)) throw new Error(`${etcd} is missing: npm run build`);
+  return [etcd];
 };
 
 /**

@@ -52,18 +52,3 @@ export class Prng extends Xoshiro128 {
     return bytes;
   }
 }
-
-/** Parses a value of the SEED environment variable: a number, or "new" for a random seed. */
-const seedFrom = (given: string): number => {
-  if (given === "new") return Math.floor(Math.random() * 2 ** 32);
-  const seed = Number(given);
-  if (!Number.isSafeInteger(seed) || seed < 0)
-    throw new Error(`SEED=${given} is neither a non-negative integer nor "new"`);
-  return seed;
-};
-
-/** Returns the seed for a test. It is fixed unless SEED is set, so that a commit that passed once passes again. */
-export const chooseSeed = (): number => seedFrom(process.env["SEED"] ?? "1");
-
-/** Returns the first seed for a search for new bugs. It is random unless SEED is set. */
-export const newSeed = (): number => seedFrom(process.env["SEED"] ?? "new");

@@ -1,12 +1,21 @@
 /** Dedicated file systems that a test can fill up or freeze. Mounting them requires root. */
-import { execFileSync, spawn, spawnSync, type ChildProcess } from "node:child_process";
+import { execFileSync, spawn, spawnSync, type ChildProcess, type SpawnSyncReturns } from "node:child_process";
 import { statfsSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { runsTier } from "../../src/platform/base/test-tier.test-support.js";
+import { failInCi } from "./etcd-cache.js";
 
 const resizeAttemptsMax = 20;
 
 const mount = (...args: string[]) => spawnSync("mount", args, { encoding: "utf8" });
 const fallocate = (...args: string[]): void => void execFileSync("fallocate", args);
+
+/** Returns the reason to skip a test. The basic tier must pass without root, so only the extended one fails in CI. */
+function mountFailure(what: string, { error, stderr }: SpawnSyncReturns<string>): string {
+  const reason = `cannot mount ${what}: ${error?.message ?? stderr.trim()}`;
+  if (runsTier("extended")) failInCi(reason);
+  return reason;
+}
 
 /** A tmpfs whose size a test can change. */
 export class SmallDisk {
@@ -19,7 +28,7 @@ export class SmallDisk {
   /** Mounts the disk on the existing directory `path`. Returns the reason as a string if that fails. */
   static mount(path: string, megabytes: number): SmallDisk | string {
     const made = mount("-t", "tmpfs", "-o", `size=${megabytes}m,mode=700`, "none", path);
-    if (made.status !== 0) return `cannot mount a tmpfs: ${made.error?.message ?? made.stderr.trim()}`;
+    if (made.status !== 0) return mountFailure("a tmpfs", made);
     return new SmallDisk(path);
   }
 
@@ -87,7 +96,7 @@ export class FreezableDisk {
     const made = spawnSync("sh", ["-c", script, path, image], { encoding: "utf8" });
     if (made.status === 0) return new FreezableDisk(path);
     spawnSync("umount", [path]);
-    return `cannot mount an ext4 image: ${made.error?.message ?? made.stderr.trim()}`;
+    return mountFailure("an ext4 image", made);
   }
 
   freeze(): void {

@@ -140,6 +140,26 @@ export function environmentFindings(tree: Tree): string[] {
   );
 }
 
+/** Settings of tests, each with the only file that may spell it out, and what the other files use instead. */
+const testSettings: readonly (readonly [pattern: RegExp, owner: string, advice: string])[] = [
+  [
+    /process\.env(\["SEED"\]|\.SEED\b)|\bSEED\b[^{}]*\} = process\.env/,
+    "src/platform/base/seed.test-support.ts",
+    "reads SEED: call chooseSeed",
+  ],
+  [/packageRoot(\(\))?, "dist(", "|\/)bin\b/, "test/support/programs.ts", "names dist/bin: use ourBinaries"],
+];
+
+/** The qualification gives every test a new seed and the programs of a release, so no test may choose its own. */
+export function testSettingFindings(tree: Tree): string[] {
+  return findInFiles(
+    tree,
+    (path) => isCode(path) && (isTest(path) || path.startsWith("test/")) && !path.startsWith("test/tidy"),
+    (path, text) =>
+      testSettings.flatMap(([pattern, owner, advice]) => (path !== owner && pattern.test(text) ? [advice] : [])),
+  );
+}
+
 /** Matches machine-specific paths. The pattern is assembled at run time so that this file does not match it. */
 const machinePaths = new RegExp(`(?<![\\w.])/(?:${["work", "root", "home/\\w+", "Users/\\w+"].join("|")})/`);
 

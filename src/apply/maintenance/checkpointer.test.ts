@@ -6,6 +6,7 @@ import { copyFileSync, existsSync, readFileSync, rmSync, statSync, symlinkSync, 
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng, silentLogger } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { crc32c } from "../../platform/native/index.js";
 import { LmdbBackend, lmdbBackendDefaults } from "../../storage/backend/index.js";
@@ -14,7 +15,7 @@ import { DiskCheckpointFile } from "./checkpoint-file.js";
 import { Checkpointer } from "./checkpointer.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./open-store.js";
 
-const seed = Number(process.env["SEED"] ?? 618);
+const seed = chooseSeed(618);
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const mvcc: Pick<MvccStoreOptions, "yield" | "crc32c"> = { yield: tick, crc32c };
 

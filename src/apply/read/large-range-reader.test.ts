@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { copyOf, SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import {
   CallKind,
@@ -32,7 +33,7 @@ import { prepareCompressed } from "../../storage/backend/compression.test-suppor
 import { callRecord, parseReplies, type Reply } from "../../platform/native/batches.test-support.js";
 import { concat, methods, Harness, type HarnessOptions } from "../harness.test-support.js";
 
-const seed = Number(process.env["SEED"] ?? 90_210);
+const seed = chooseSeed(90_210);
 const rangeMethod = methods.indexOf("/etcdserverpb.KV/Range");
 const streamMethod = methods.indexOf("/etcdserverpb.KV/RangeStream");
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };

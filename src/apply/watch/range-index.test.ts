@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { RangeIndices, type RangeIndex } from "./range-index.js";
 import { WatchStream } from "./watch-stream.js";
 import { WatcherTable } from "./watcher-table.js";
@@ -44,7 +45,7 @@ class Harness {
   }
 }
 
-const seed = Number(process.env["SEED"] ?? 7_311);
+const seed = chooseSeed(7_311);
 
 test(`matches like a linear scan under random adds and deletes (SEED=${seed})`, () => {
   const prng = new SeededPrng(seed);

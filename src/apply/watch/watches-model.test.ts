@@ -5,12 +5,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeeds } from "../../platform/base/seed.test-support.js";
 import type { Event, WatchResponse } from "../../proto/index.js";
 import { defaultLongLimits, type LongLimits } from "./long-response.js";
 import { textOf, WatchHarness } from "./harness.test-support.js";
 
-const seedGiven = process.env["SEED"];
-const seeds = seedGiven === undefined ? [1, 2, 3, 4, 5, 6] : [Number(seedGiven)];
+const seeds = chooseSeeds(6);
 const steps = 2500;
 /** Limits under which nearly every response is built in slices. */
 const tinyLimits: LongLimits = {

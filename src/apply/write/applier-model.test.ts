@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import {
   decodeDeleteRangeRequest,
   decodePutRequest,
@@ -28,7 +29,7 @@ import { Model, ModelError } from "../model.test-support.js";
 import type { Reply } from "../../platform/native/batches.test-support.js";
 import { clusterId, memberId, raftTerm, Harness } from "../harness.test-support.js";
 
-const seed = Number(process.env["SEED"] ?? 20_261);
+const seed = chooseSeed(20_261);
 const lease = 0x7123_4567_89ab_cdefn;
 
 /** Generates requests that often interact: few keys, small numbers, and all options. */

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { LeaseClock, Renewal } from "./index.js";
 
 class ClockHarness {
@@ -338,7 +339,7 @@ test("checkpoints do not cancel a pending revoke, and a reused slot keeps no old
 });
 
 test("random grants, renewals and revokes match a simple model", () => {
-  const prng = new SeededPrng(Number(process.env["SEED"] ?? 99));
+  const prng = new SeededPrng(chooseSeed(99));
   const below = (n: number): number => prng.uint32() % n;
   const time = new ClockHarness();
   time.clock.promote(0);

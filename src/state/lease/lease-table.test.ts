@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOf, SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { ErrLeaseExists, ErrLeaseNotFound, ErrLeaseTtlTooLarge } from "../../proto/errors/index.js";
 import { decodeLease } from "../../proto/index.js";
 import { Bucket, MemoryBackend } from "../../storage/backend/index.js";
@@ -53,7 +54,7 @@ function compare(table: LeaseTable, model: Model): void {
 const checkers = [13, 41, 5000].map((divisor) => ({ spurned: divisor }));
 
 test("grants, revokes and key reattachments match the model", () => {
-  const seed = Number(process.env["SEED"] ?? 4711);
+  const seed = chooseSeed(4711);
   const prng = new SeededPrng(seed);
   const below = (n: number): number => prng.uint32() % n;
   const table = new LeaseTable(new MemoryBackend(), ttlMin, prng.uint32());

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { open } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { checksDatabase, checksKey, withChecksum } from "./checks.js";
 import {
@@ -22,7 +23,7 @@ import {
   type LmdbBackendOptions,
 } from "./index.js";
 
-const seed = Number(process.env["SEED"] ?? 4711);
+const seed = chooseSeed(4711);
 
 function openIn(dir: string, options: Partial<LmdbBackendOptions> = {}): LmdbBackend {
   const onFatal = (error: Error): void => assert.fail(error);

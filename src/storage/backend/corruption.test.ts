@@ -18,6 +18,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open } from "lmdb";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { findLmdbError } from "../../platform/native/index.js";
 import { prepareCompressed } from "./compression.test-support.js";
@@ -35,7 +36,7 @@ import {
 } from "./index.js";
 import { LmdbStores, type RevisionKey } from "./lmdb-stores.js";
 
-const seed = Number(process.env["SEED"] ?? 20_261);
+const seed = chooseSeed(20_261);
 
 function openIn(dbPath: string, compresses = false): LmdbBackend {
   return LmdbBackend.open({ dbPath, ...lmdbBackendDefaults, compresses, onFatal: (error) => assert.fail(error) });

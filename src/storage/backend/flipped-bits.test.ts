@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 
 const program = fileURLToPath(new URL("flipped-bits.test-support.js", import.meta.url));
-const seed = process.env["SEED"] ?? "1";
+const seed = chooseSeed();
 const skip = process.platform !== "linux" && "the crash handler is only available on Linux";
 
 function run(
@@ -15,7 +16,7 @@ function run(
   firstTrial: number,
 ): SpawnSyncReturns<string> & { trial: string } {
   const options = { encoding: "utf8", timeout: 600_000, killSignal: "SIGKILL" } as const;
-  const result = spawnSync(process.execPath, [program, dir, mode, seed, String(firstTrial)], options);
+  const result = spawnSync(process.execPath, [program, dir, mode, String(seed), String(firstTrial)], options);
   return { ...result, trial: result.stdout.trim().split("\n").at(-1)! };
 }
 

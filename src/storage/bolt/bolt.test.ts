@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { BoltFile } from "./bolt-file.js";
 import { checkBolt } from "./check.js";
 import { BoltError } from "./errors.js";
@@ -14,7 +15,7 @@ import {
   type BucketShape,
 } from "./bolt-harness.test-support.js";
 
-const seed = Number(process.env["SEED"] ?? 7);
+const seed = chooseSeed(7);
 
 const shapes: Readonly<Record<string, BucketShape>> = {
   empty: { entries: 0, keyBytesMax: 1, valueBytesMax: 0 },

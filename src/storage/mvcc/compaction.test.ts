@@ -4,6 +4,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import {
   Bucket,
@@ -19,7 +20,7 @@ import { CompactionHashes } from "./compaction-hashes.js";
 import { MvccStore, RevisionStatus, type Compaction } from "./index.js";
 import { crc32cByTable, marshal, SlowStore } from "./slow-store.test.js";
 
-const seed = Number(process.env["SEED"] ?? 4321);
+const seed = chooseSeed(4321);
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const openStore = (backend: Backend): Promise<MvccStore> =>
   MvccStore.open({ backend, yield: tick, crc32c: crc32cByTable });

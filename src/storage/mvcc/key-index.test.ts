@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import {
   cursorEnd,
   cursorItem,
@@ -15,7 +16,7 @@ import { imageOf, KeyIndexLoader } from "./key-index-image.js";
 import { ModelIndex, type ModelItem } from "./key-index-model.test-support.js";
 import { leafKind, slotsMax } from "./key-index-nodes.js";
 
-const seed = Number(process.env["SEED"] ?? 20261);
+const seed = chooseSeed(20261);
 function prng(from: number): (below: number) => number {
   const source = new SeededPrng(from);
   return (below) => (below === 0 ? 0 : source.below(below));

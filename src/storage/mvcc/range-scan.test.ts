@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { MemoryBackend } from "../backend/index.js";
 import { KeyValueReader, MvccStore, RevisionStatus, type RangeSink } from "./index.js";
 
@@ -15,7 +16,7 @@ interface Page {
 /** A store, together with the set of its live keys. */
 class Harness {
   readonly keys = new Set<string>();
-  readonly prng = new SeededPrng(Number(process.env["SEED"] ?? 7));
+  readonly prng = new SeededPrng(chooseSeed(7));
   readonly store: MvccStore;
   readonly #backend: MemoryBackend;
   #entry = 0;

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import {
   Bucket,
@@ -18,7 +19,7 @@ import { prepareCompressed } from "../backend/compression.test-support.js";
 import { KeyValueReader, MvccStore, RevisionStatus, type RangeQuery, type RangeScan } from "./index.js";
 import { crc32cByTable, marshal, SlowStore, type SlowRecord } from "./slow-store.test.js";
 
-const seed = Number(process.env["SEED"] ?? 1234);
+const seed = chooseSeed(1234);
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 function openStore(backend: Backend): Promise<MvccStore> {

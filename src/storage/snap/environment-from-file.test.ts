@@ -4,12 +4,13 @@ import { readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { BoltFile, runToCompletion } from "../bolt/index.js";
 import { checkEnvironment, LmdbBackend, lmdbBackendDefaults, PinnedReader, type Backend } from "../backend/index.js";
 import { checkSnapshotFile, copyFile, environmentBytesOf, SnapshotFileWriter } from "./index.js";
 
-const seed = Number(process.env["SEED"] ?? 5);
+const seed = chooseSeed(5);
 const records = 6000;
 /** LMDB stores larger nodes on overflow pages. */
 const nodeBytesMax = 2034;

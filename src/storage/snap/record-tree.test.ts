@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
+import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { runToCompletion, PageOutput, sizeBuckets, writeBuckets, type BucketSource } from "../bolt/index.js";
 import { writeUntilCompressed, wordsOf } from "../backend/compression.test-support.js";
@@ -16,7 +17,7 @@ import {
 } from "../backend/index.js";
 import { bucketSources } from "./snapshot-file-writer.js";
 
-const seed = Number(process.env["SEED"] ?? 3);
+const seed = chooseSeed(3);
 
 function fileOf(sources: readonly BucketSource[]): Buffer {
   const output = new PageOutput();

@@ -3,9 +3,8 @@
  * which is exchanged for one on a fourth host and back. Another moves to a new address.
  */
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { test } from "node:test";
-import { ourCommand, packageRoot, temporaryDir, until } from "../../support/index.js";
+import { ourBinDir, ourCommand, temporaryDir, until } from "../../support/index.js";
 import { assertShownOutput } from "../tools/shown-output.js";
 import {
   addAndPromote,
@@ -22,7 +21,7 @@ const skip = process.platform === "linux" ? false : "needs several loopback addr
 
 test("the page's commands start three members, replace a dead one, and move another", { skip }, async (t) => {
   const dir = await temporaryDir();
-  const operator = new Operator(dir.path, join(packageRoot, "dist", "bin"));
+  const operator = new Operator(dir.path, ourBinDir);
   t.after(async () => {
     await operator.killMembers();
     await dir.remove();

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cp, rm } from "node:fs/promises";
-import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import {
   Cluster,
@@ -10,8 +9,8 @@ import {
   FaultyNetwork,
   freePorts,
   Member,
+  ourBinaries,
   ourCommand,
-  packageRoot,
   until,
 } from "../../support/index.js";
 import type { ClusterMember } from "../../support/index.js";
@@ -34,7 +33,7 @@ async function etcdctl(at: ClusterMember, ...args: string[]): Promise<string> {
 }
 
 async function etcdutl(...args: string[]): Promise<string> {
-  const { code, stderr } = await runProgram(join(packageRoot, "dist", "bin", "etcdutl"), args);
+  const { code, stderr } = await runProgram(ourBinaries.etcdutl, args);
   return code === 0 ? "ok" : stderr;
 }
 

@@ -1,8 +1,7 @@
 /** Follows "Replace a CA" in docs/security.md, on the page's cluster with mutual TLS on both ports. */
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { test } from "node:test";
-import { ourCommand, packageRoot, temporaryDir, until } from "../../support/index.js";
+import { ourBinDir, ourCommand, temporaryDir, until } from "../../support/index.js";
 import { blocksOf, hosts, Operator, type Host } from "./operator.js";
 import { certificates, startOn, users } from "./security-commands.js";
 
@@ -10,7 +9,7 @@ const skip = process.platform !== "linux" && "needs several loopback addresses";
 
 test("the page's commands replace the CA of a running cluster", { skip }, async (t) => {
   const dir = await temporaryDir();
-  const operator = new Operator(dir.path, join(packageRoot, "dist", "bin"));
+  const operator = new Operator(dir.path, ourBinDir);
   t.after(() => operator.killMembers().then(dir.remove));
   // The members and the client share one directory, so each step applies to all of them.
   const cdToDir = `cd ${dir.path}`;

@@ -1,8 +1,7 @@
 /** Runs the commands of docs/tour.md, and compares their output with what the page shows. */
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { test } from "node:test";
-import { ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
+import { ourBinDir, ourCommand, temporaryDir } from "../../support/index.js";
 import { blocksOf, Operator } from "./operator.js";
 
 /** Moves the member from localhost to the address of a host. */
@@ -17,7 +16,7 @@ const skip = process.platform !== "linux" && "needs several loopback addresses";
 
 test("the tour's commands print what the page shows", { skip }, async (t) => {
   const dir = await temporaryDir();
-  const operator = new Operator(dir.path, join(packageRoot, "dist", "bin"));
+  const operator = new Operator(dir.path, ourBinDir);
   t.after(() => operator.killMembers().then(dir.remove));
   const [start = ""] = await blocksOf("tour.md", "sh");
   await operator.serve(1, ourCommand().join(" "), `cd ${dir.path}`, address, start);

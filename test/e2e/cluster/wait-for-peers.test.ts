@@ -10,8 +10,8 @@ import {
   callAt,
   ClusterMember,
   freePorts,
+  ourBinDir,
   ourCommand,
-  packageRoot,
   stableLeaderFlags,
   temporaryDir,
   test,
@@ -102,7 +102,7 @@ test("a majority without data forms no second cluster, whether or not it can rea
 test("members without data do not bootstrap next to a restored one", async (t) => {
   const site = await Site.open(t);
   const [restored, ...empty] = site.members;
-  const tool = (name: string, ...args: string[]) => promisify(execFile)(join(packageRoot, "dist", "bin", name), args);
+  const tool = (name: string, ...args: string[]) => promisify(execFile)(join(ourBinDir, name), args);
   const snapshot = `${restored.dataDir}.db`;
   await restored.launch(ourCommand(), `n0=${restored.peerUrl}`).ready();
   await tool(

@@ -1,16 +1,15 @@
 /** Runs `etcdctl console` for a test, and makes its calls as the page does. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { startEtcd, type StartOptions, type TestCluster } from "../../../src/testing/index.js";
 import type { Calls, Failure, RequestOf, ResponseOf } from "../../../src/tools/console/index.js";
-import { packageRoot } from "../../support/index.js";
+import { ourBinaries } from "../../support/index.js";
 
-export const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");
+export const { etcdctl } = ourBinaries;
 
 export async function startCluster(t: TestContext, options: StartOptions = {}): Promise<TestCluster> {
-  const cluster = await startEtcd(options);
+  const cluster = await startEtcd({ program: ourBinaries.etcd, ...options });
   t.after(() => cluster.close());
   return cluster;
 }

@@ -10,6 +10,7 @@ import {
   callAt,
   Member,
   optionsWithFixedIds,
+  ourBinaries,
   ourCommand,
   packageRoot,
   temporaryDir,
@@ -18,8 +19,7 @@ import {
 import { runProgram, type ProgramResult } from "../pair.js";
 
 export const ours = ourCommand();
-export const etcdutl = join(packageRoot, "dist", "bin", "etcdutl");
-export const etcdctl = join(packageRoot, "dist", "bin", "etcdctl");
+export const { etcdctl, etcdutl } = ourBinaries;
 
 /** The peer URL that `optionsWithFixedIds` advertises. */
 export const peerUrl = "http://127.0.0.1:7";

@@ -10,6 +10,7 @@ import { loadConfig } from "../../../src/platform/config/index.js";
 import {
   Member,
   optionsWithFixedIds,
+  ourBinDir,
   ourCommand,
   packageRoot,
   temporaryDir,
@@ -229,16 +230,15 @@ test("a name that YAML would read as a boolean is quoted", { skip }, async () =>
 
 test("the init container skips only the restore that it has completed", { skip }, async (t) => {
   const dir = temporaryDirOf(t);
-  const tools = join(packageRoot, "dist", "bin");
   const member = await Member.start(await optionsWithFixedIds(ourCommand(), join(dir, "source"), []));
   const save = [`--endpoints=127.0.0.1:${member.port}`, "snapshot", "save", join(dir, "a.db")];
-  await runProgram(join(tools, "etcdctl"), save);
+  await runProgram(join(ourBinDir, "etcdctl"), save);
   await member.kill();
   const restore = async (file: string): Promise<ProgramResult> => {
     const find = await render(`recovery.enabled=true,recovery.restoreFrom=/var/lib/etcd/${file}`);
     const [{ command, args }] = find("StatefulSet")!.spec.template.spec.initContainers;
     const [program, ...rest] = [...command, ...args].map((word) =>
-      word.replaceAll("$(POD_NAME)", "etcd-0").replaceAll("/var/lib/etcd", dir).replace("/usr/local/bin", tools),
+      word.replaceAll("$(POD_NAME)", "etcd-0").replaceAll("/var/lib/etcd", dir).replace("/usr/local/bin", ourBinDir),
     );
     return runProgram(program!, rest);
   };

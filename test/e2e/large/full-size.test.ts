@@ -17,10 +17,11 @@ import { EtcdError } from "../../../src/proto/errors/index.js";
 import { clusterRpc, kvRpc, maintenanceRpc, type Method, type RequestOpInit } from "../../../src/proto/index.js";
 import {
   chooseSeed,
+  failInCi,
   freePorts,
   Member,
+  ourBinDir,
   ourCommand,
-  packageRoot,
   Prng,
   readMetric,
   stableLeaderFlags,
@@ -48,7 +49,7 @@ const noise: StepCost = { seconds: 0.5, cpuSeconds: 0.5, memoryBytes: 0 };
 
 const run = promisify(execFile);
 const tool = async (name: "etcdctl" | "etcdutl", ...args: string[]): Promise<string> =>
-  (await run(join(packageRoot, "dist", "bin", name), args)).stdout;
+  (await run(join(ourBinDir, name), args)).stdout;
 
 /** Spreads consecutive numbers over the key space, as the names of Kubernetes objects are. */
 const keyOf = (n: number): Buffer =>
@@ -299,7 +300,11 @@ test("a large database survives every operation, at a cost that grows no faster 
   const wantedBytes = Number(process.env["FULL_SIZE_GB"] ?? 30) * 1e9;
   const bytes = Math.min(wantedBytes, (bavail * bsize - diskReserveBytes) / diskPerData);
   assert.ok(bytes > 0, `${dir} has no free space`);
-  if (bytes < wantedBytes) console.log(`the free space in ${dir} allows only ${(bytes / 1e9).toFixed(1)} GB`);
+  if (bytes < wantedBytes) {
+    const shortage = `the free space in ${dir} allows only ${(bytes / 1e9).toFixed(1)} GB`;
+    failInCi(shortage);
+    console.log(shortage);
+  }
   const small = new SizedRun(join(dir, "small"), bytes * smallShare);
   const full = new SizedRun(join(dir, "full"), bytes);
   await small.run();

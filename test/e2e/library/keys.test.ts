@@ -5,7 +5,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { getEventListeners } from "node:events";
 import { bytes, json, AuthError, ClosedError, CompactedError, DecodeError } from "../../../src/client/library/index.js";
 import { connect, EtcdError, OutcomeUnknownError, UnavailableError } from "../../../src/client/library/index.js";
-import { freePorts, hangMs, test, until } from "../../support/index.js";
+import { freePorts, hangMs, ourBinaries, test, until } from "../../support/index.js";
 import { faultTest, libraryTest, range, reader } from "./harness.js";
 
 libraryTest("gets, puts and deletes with codecs and namespaces", {}, async ({ admin, cluster }) => {
@@ -334,7 +334,7 @@ libraryTest("administers leases, members, maintenance, users and tenants", {}, a
   await auth.revokeRole("u", "r");
   assert.deepEqual([await auth.rolesOf("u"), await auth.permissionsOf("r")], [[], []]);
 
-  if (!programs.etcd.includes("/dist/bin/")) return assert.rejects(tenants.list(), { code: "Unimplemented" });
+  if (programs.etcd !== ourBinaries.etcd) return assert.rejects(tenants.list(), { code: "Unimplemented" });
   await admin.atomic().put("u/a/1", "x").put("u/a/2", "x").put("u/b", "xyz").commit();
   const usage = [];
   for await (const child of admin.prefix("u/").usage()) usage.push(Object.values(child));

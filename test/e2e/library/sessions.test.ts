@@ -12,7 +12,7 @@ import {
   SessionLostError,
 } from "../../../src/client/library/index.js";
 import { startEtcd } from "../../../src/testing/index.js";
-import { etcdTest, clientv3Program, until } from "../../support/index.js";
+import { etcdTest, clientv3Program, ourBinaries, until } from "../../support/index.js";
 import {
   abortOf,
   etcdctlTest,
@@ -346,7 +346,7 @@ libraryTest(
 
 etcdTest("registrations are shared with clientv3's endpoints package", async () => {
   const probe = await clientv3Program();
-  await using server = await startEtcd();
+  await using server = await startEtcd({ program: ourBinaries.etcd });
   await (await server.client.session(longTtl)).register("svc", { addr: "js:1", metadata: { zone: "z" } });
   const { stdout } = await promisify(execFile)(probe!, ["naming", server.endpoints[0]!]);
   assert.equal(stdout, "map[svc/js:1:{js:1 map[zone:z]}] <nil>\n<nil>\n");

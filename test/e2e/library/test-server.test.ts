@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname } from "node:path";
 import { test } from "node:test";
 import { connect, UnavailableError } from "../../../src/client/library/index.js";
 import { startEtcd, type TestMember } from "../../../src/testing/index.js";
-import { hangMs, packageRoot, until } from "../../support/index.js";
+import { hangMs, ourBinaries, packageRoot, until } from "../../support/index.js";
 import { longTtl, range } from "./harness.js";
 
 function isRunning(pid: number): boolean {
@@ -62,7 +62,7 @@ test("reset restores the seed, whatever the test did", async () => {
   await using server = await startEtcd({ seed, tls: true, auth: true, flags: ["--quota-backend-bytes=2000000"] });
   const { client } = server;
   const etcdctl = (...args: string[]): string =>
-    execFileSync(join(packageRoot, "dist/bin/etcdctl"), [...args, "--command-timeout=300s"], {
+    execFileSync(ourBinaries.etcdctl, [...args, "--command-timeout=300s"], {
       env: { ...process.env, ...server.env },
       encoding: "utf8",
     });

@@ -1,11 +1,11 @@
 /** Test harness for the command-line tools. It runs an etcd-ts member in a temporary directory. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { Member, optionsWithFixedIds, ourCommand, packageRoot, temporaryDir } from "../../support/index.js";
+import { Member, optionsWithFixedIds, ourBinDir, ourCommand, temporaryDir } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import type { ProgramResult } from "../pair.js";
 
-export const programPath = (name: "etcd" | "etcdctl" | "etcdutl"): string => join(packageRoot, "dist", "bin", name);
+export const programPath = (name: "etcd" | "etcdctl" | "etcdutl"): string => join(ourBinDir, name);
 
 export class ToolHarness {
   member: Member;

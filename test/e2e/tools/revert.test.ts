@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { gzipSync } from "node:zlib";
-import { extendedTest, test, testWithBoth, until } from "../../support/index.js";
+import { extendedTest, sourceBinaries, test, testWithBoth, until } from "../../support/index.js";
 import { programPath } from "./harness.js";
 import { start } from "./revert-harness.js";
 
@@ -188,7 +188,7 @@ extendedTest("a million keys are reverted in bounded memory", async (t) => {
     const deletion = JSON.parse(await ctl("del p/ --prefix -w json")) as { header: { revision: number } };
     const args = [
       "--max-old-space-size=128",
-      programPath("etcdctl"),
+      sourceBinaries.etcdctl,
       "revert",
       "p/",
       source === "--deleted-since" ? `${source}=${deletion.header.revision}` : source,
