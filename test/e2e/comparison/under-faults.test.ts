@@ -7,6 +7,7 @@ import { etcdBinaries, failInCi } from "../../support/index.js";
 import { volatileDiskSkip } from "../power-loss/volatile-disk.js";
 import { measures } from "./outcome.js";
 import { adapterOf, type Command, type Programs } from "./programs.js";
+import { higherRates, needsMoreRuns, sampleOf, type Sample } from "./rates.js";
 import { runSchedule } from "./run.js";
 import { clientName, cycleLength, scheduleOf, scheduleText, type Schedule } from "./schedule.js";
 import { differencesOf, exceptionNames, verdictOf, type Difference, type Run, type Verdict } from "./verdict.js";
@@ -25,6 +26,7 @@ const seeds = (SEEDS ?? (LONG === "1" ? `1-${cycleLength}` : shortSeeds)).split(
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" ? cache.reason : await volatileDiskSkip();
 const usedExceptions: string[] = [];
+const allSamples: Sample[] = [];
 
 const differenceText = ({ subject, ours, etcd, exception }: Difference): string =>
   `${subject} is ${ours}, against ${etcd} on etcd${exception === undefined ? "" : ` (allowed: ${exception})`}`;
@@ -70,19 +72,27 @@ for (const schedule of seeds.map(scheduleOf)) {
     }
     const programs = { etcd: cache.binaries.etcd, adapters };
     const runs: Difference[][] = [];
+    const samples: Sample[] = [];
     let verdict: Verdict = { kind: "undecided" };
-    while (verdict.kind === "undecided") {
+    while (verdict.kind === "undecided" || needsMoreRuns(samples)) {
       const run = await runUndisturbed(schedule, programs, `seed-${schedule.seed}-run-${runs.length + 1}`);
       const differences = differencesOf(schedule, run);
       runs.push(differences);
+      samples.push(sampleOf(schedule, run));
       for (const difference of differences) t.diagnostic(`run ${runs.length}: ${differenceText(difference)}`);
       usedExceptions.push(...differences.flatMap(({ exception }) => exception ?? []));
       verdict = verdictOf(runs);
       if (verdict.kind === "failed")
         assert.fail(`${verdict.differences.map(differenceText).join("\n")}\n\n${runText(schedule, run)}`);
     }
+    allSamples.push(...samples);
+    assert.deepEqual(higherRates(samples), []);
   });
 }
+
+test("over all schedules, etcd-ts does not do worse more often than etcd", { skip }, () => {
+  assert.deepEqual(higherRates(allSamples), []);
+});
 
 after(() => {
   for (const name of exceptionNames)

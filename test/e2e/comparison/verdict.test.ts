@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { outcomeOf, type CallRecord, type History, type Outcome } from "./outcome.js";
+import { higherRates, needsMoreRuns, sampleOf, type Sample } from "./rates.js";
 import { clientName, scheduleOf, type ClientPlan, type Schedule, type ScheduledFault } from "./schedule.js";
 import { differencesOf, verdictOf, type Difference } from "./verdict.js";
 
@@ -92,7 +93,7 @@ test("durations and failed calls have an allowance, except that no call may fail
   }
 });
 
-test("a difference fails a schedule only if the same one occurs in three runs", () => {
+test("a difference fails a schedule if the same one occurs in three runs", () => {
   const [calls, lease] = [compare({ failedCalls: 1 }, {}), compare({ lostLeases: 1 }, {})];
   assert.equal(kindOf([]), "passed");
   assert.equal(kindOf(calls, calls), "undecided");
@@ -137,6 +138,70 @@ test("a lost lease is allowed only if the leader had no quorum for almost as lon
   assert.equal(lost(4000, { pinned }), "undecided");
   assert.equal(lost(6000, {}), "undecided", "another client was served");
   assert.equal(lost(6000, { pinned }, 1), "undecided");
+});
+
+/** Returns one run for each character: the server that did worse is "o" (ours), "e" (etcd), "b" (both) or ".". */
+const samplesOf = (runs: string, name = "lostLocks", fault = "pause"): Sample[] =>
+  Array.from(runs, (run) => ({
+    faults: [fault],
+    ours: "ob".includes(run) ? [name] : [],
+    etcd: "eb".includes(run) ? [name] : [],
+  }));
+
+test("a lost lock repeats a schedule until the rates of the two servers decide", () => {
+  for (const [runs, expected] of Object.entries({
+    ".": "passed",
+    e: "passed",
+    b: "passed",
+    o: "undecided",
+    ".o": "undecided",
+    "o...": "undecided",
+    "o....": "passed",
+    oe: "passed",
+    "oo.oo": "undecided",
+    "oo.oo.o": "failed",
+    "o.o.o.oo": "failed",
+    "o.o.o.o.": "passed",
+  })) {
+    const samples = samplesOf(runs);
+    const kind = higherRates(samples).length > 0 ? "failed" : "passed";
+    assert.equal(needsMoreRuns(samples) ? "undecided" : kind, expected, runs);
+  }
+  assert.equal(needsMoreRuns(samplesOf("o", "failedCalls")), false);
+});
+
+test("a higher rate fails if its probability on equal servers is at most 1 in 32", () => {
+  for (const [etcd, oursMin] of [
+    [0, 5],
+    [1, 8],
+    [2, 10],
+    [10, 22],
+  ] as const) {
+    const fails = (ours: number): boolean => higherRates(samplesOf("o.".repeat(ours) + "e".repeat(etcd))).length > 0;
+    assert.deepEqual([fails(oursMin - 1), fails(oursMin)], [false, true], `${oursMin} to ${etcd}`);
+  }
+});
+
+test("rates are compared over all faults, and for each kind", () => {
+  assert.deepEqual(higherRates([...samplesOf("oo.o"), ...samplesOf("oo", "lostLocks", "stall")]), [
+    "lostLocks with any fault: etcd-ts did worse in 5 of 6 runs, and etcd in 0",
+  ]);
+  assert.deepEqual(higherRates([...samplesOf("ooooo"), ...samplesOf("eeeee", "lostLocks", "stall")]), [
+    "lostLocks with pause: etcd-ts did worse in 5 of 5 runs, and etcd in 0",
+  ]);
+});
+
+test("a sample has the differences in both directions, and counts once however many clients it affects", () => {
+  const clients = Array.from({ length: 5 }, () => ({ library: "python", members: [0] }) as const);
+  const result = (outcome: Partial<Outcome>) => ({
+    outcomes: clients.map(() => ({ ...measure({}), ...outcome })),
+    stores: [],
+    failedMembers: 0,
+  });
+  const run = { ours: result({ lostLocks: 1 }), etcd: result({ failedCalls: 1, outageMs: 2000 }) };
+  const sample = sampleOf({ ...scheduleOf(1), faults: [pause], clients }, run);
+  assert.deepEqual([sample.ours, sample.etcd], [clients.map(() => "lostLocks"), clients.map(() => "failedCalls")]);
+  assert.deepEqual(higherRates([sample]), []);
 });
 
 test("the first 30 schedules have every fault and every client at least twice", () => {

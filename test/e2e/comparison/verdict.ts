@@ -12,10 +12,10 @@ import { storeOperations, type StoreOutcome } from "./store-probe.js";
 const allowance = { ms: 2000, factor: 1.25 };
 
 /**
- * Chance also decides whether a call is in flight when a fault starts, and whether an outage outlasts a lease. A
- * difference therefore counts only if it recurs in this many runs of the schedule, unless it is decisive.
+ * Chance also decides whether a call is in flight when a fault starts, and whether an outage outlasts a lease. Unless a
+ * difference is decisive, it therefore fails only if it recurs in this many runs, or at a higher rate (rates.ts).
  */
-export const runsMax = 3;
+const runsMax = 3;
 
 /** What one server's cluster did in one run. */
 export interface Result {
@@ -32,6 +32,7 @@ export type Run = Readonly<Record<"ours" | "etcd", Result>>;
 export interface Difference {
   /** The client and the measure. */
   readonly subject: string;
+  readonly measure: string;
   readonly ours: number;
   readonly etcd: number;
   /** Whether timing cannot explain it. */
@@ -108,6 +109,7 @@ function limitOf({ schedule, measure }: Case, etcd: number): number {
 function storeDifferences(member: number, ours: StoreOutcome, etcd: StoreOutcome): Difference[] {
   const figure = (name: string, isDecisive: boolean, of: (outcome: StoreOutcome) => number): Difference => ({
     subject: `m${member}: ${name}`,
+    measure: name,
     ours: of(ours),
     etcd: of(etcd),
     isDecisive,
@@ -135,12 +137,20 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
       const isCausedByDrain = measure === "failedCalls" && isDrainOnly(schedule);
       const isDecisive = safetyMeasures.includes(measure) || isCausedByDrain;
       const exception = exceptionNames.find((name) => exceptions[name]!(found, run.etcd));
-      return [{ subject: `${clientName(client)}: ${measure}`, ours, etcd, isDecisive, exception }];
+      return [{ subject: `${clientName(client)}: ${measure}`, measure, ours, etcd, isDecisive, exception }];
     }),
   );
   differences.push(...run.ours.stores.flatMap((store, i) => storeDifferences(i, store, run.etcd.stores[i]!)));
   const [ours, etcd] = [run.ours.failedMembers, run.etcd.failedMembers];
-  if (ours > etcd) differences.push({ subject: "failedMembers", ours, etcd, isDecisive: true, exception: undefined });
+  if (ours > etcd)
+    differences.push({
+      subject: "failedMembers",
+      measure: "failedMembers",
+      ours,
+      etcd,
+      isDecisive: true,
+      exception: undefined,
+    });
   return differences;
 }
 
