@@ -32,6 +32,7 @@ export const extendedFiles: readonly string[] = [
     "read-retry",
     "replace",
     "replace-zones",
+    "rolling-upgrades",
     "switch-binaries",
   ]),
   "test/e2e/comparison/under-faults",
@@ -162,7 +163,14 @@ export const longFiles: readonly string[] = [
   ]),
   ...inDirectory("test/e2e", ["comparison/under-faults", "power-loss/under-load", "stalled-storage"]),
   // Migration and membership: cluster/mixed, cluster/replace and convert.
-  ...inDirectory("test/e2e/cluster", ["growth", "migrate-page", "migration", "replace-zones", "switch-binaries"]),
+  ...inDirectory("test/e2e/cluster", [
+    "growth",
+    "migrate-page",
+    "migration",
+    "replace-zones",
+    "rolling-upgrades",
+    "switch-binaries",
+  ]),
   // Data directories and recovery: data-dir-errors, crash-check, snapshot and force-new-cluster.
   ...inDirectory("test/e2e/data-dir", ["database-file", "interrupted", "with-etcd"]),
   ...inDirectory("test/e2e", ["cluster/recovery-page", "database-check"]),

@@ -3,9 +3,11 @@
  * stopped, replaced, partitioned in one or both directions, and given slow, full or failing disks. Each fault is then
  * repaired, and the cluster must accept writes again. At the end, `ConsistencyChecker` verifies what the clients saw.
  */
+import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import {
   Cluster,
+  failInCi,
   FaultyNetwork,
   hasStrace,
   Prng,
@@ -17,14 +19,20 @@ import {
 import { ConsistencyChecker } from "./consistency-checker.js";
 import { LibraryCalls } from "./library-calls.js";
 
-interface FaultsOptions {
+interface RunOptions {
   readonly seed: number;
   /** The command that starts each member. */
   readonly commands: readonly (readonly string[])[];
-  readonly rounds: number;
-  /** Called with a description of each fault, for reports. */
+  /** Number of writes before the first step. Default: 0. */
+  readonly initialWrites?: number;
+  /** Called with a description of each step, for reports. */
   readonly log: (line: string) => void;
 }
+
+/** Does something to the cluster, leaves all members running, and returns a description. */
+export type Step = (injector: FaultInjector) => Promise<string>;
+
+type Statistics = Readonly<Record<string, number>>;
 
 /**
  * Relative weight of each fault. `cutOff` drops a member's traffic in both directions, `deafen` only incoming and
@@ -56,7 +64,7 @@ const logLinesShown = 40;
 const megabytesAfterRepair = 1_000;
 
 /** Keeps the Raft log short, so that members that were down often need a snapshot. */
-const flags = ["--snapshot-count=200", "--snapshot-catchup-entries=50"];
+export const shortLogFlags = ["--snapshot-count=200", "--snapshot-catchup-entries=50"];
 
 /** Wraps `command` in strace. With -D the member remains the spawned process, and strace runs as its grandchild. */
 export const underStrace = (command: readonly string[], ...injected: readonly string[]): readonly string[] => {
@@ -70,22 +78,41 @@ class FaultInjector {
   readonly #prng: Prng;
   readonly #commands = new Map<ClusterMember, readonly string[]>();
 
-  constructor(cluster: Cluster, network: FaultyNetwork, { seed, commands }: FaultsOptions) {
+  constructor(cluster: Cluster, network: FaultyNetwork, { seed, commands }: RunOptions) {
     this.#cluster = cluster;
     this.#network = network;
     this.#prng = new Prng(seed ^ 0x5eed);
     for (const [i, member] of cluster.members.entries()) this.#commands.set(member, commands[i]!);
   }
 
-  /** Injects one fault for a while, then repairs it. Returns its description. */
-  async next(): Promise<string> {
+  /** Injects one fault for a while, then repairs it. Returns its description. `weights` overrides those of `faults`. */
+  async next(weights: Partial<Record<Fault, number>> = {}): Promise<string> {
     const prng = this.#prng;
-    const fault = prng.weighted(faults);
+    const fault = prng.weighted({ ...faults, ...weights });
     const leader = prng.oneIn(2) ? await this.#leader() : null;
     const member = leader ?? prng.pick(this.#cluster.members);
     const durationMs = prng.pick([300, 1500, 1500, 4000]);
     await this.#run(fault, member, durationMs);
     return `${fault} ${member.name}${leader === null ? "" : " (leader)"} ${durationMs} ms`;
+  }
+
+  /** Stops or kills the member at `index`, and restarts it with another program, which later restarts also use. */
+  async upgrade(index: number, command: readonly string[]): Promise<string> {
+    const member = this.#cluster.members[index]!;
+    const id = await member.id();
+    const end = this.#prng.pick(["stop", "kill"] as const);
+    // After the longer time, the member usually needs a snapshot.
+    const downMs = this.#prng.pick([0, 4000]);
+    this.#commands.set(member, command);
+    await this.#restartAfter([member], (running) => running[end](), downMs);
+    assert.equal(await member.id(), id, "the member keeps its ID");
+    return `${end} ${member.name} and upgrade it after ${downMs} ms`;
+  }
+
+  async add(command: readonly string[]): Promise<string> {
+    const added = await this.#cluster.add(command, { isLearner: this.#prng.oneIn(2) });
+    this.#commands.set(added, command);
+    return `add ${added.name}`;
   }
 
   async #run(fault: Fault, member: ClusterMember, durationMs: number): Promise<void> {
@@ -121,8 +148,7 @@ class FaultInjector {
         // A member that lost its disk is removed before its replacement is added; one that is being moved is removed
         // afterwards.
         if (this.#prng.oneIn(2)) await this.#cluster.remove(member);
-        const added = await this.#cluster.add(command, { isLearner: this.#prng.oneIn(2) });
-        this.#commands.set(added, command);
+        await this.add(command);
         if (this.#cluster.members.includes(member)) await this.#cluster.remove(member);
         return;
       }
@@ -175,7 +201,7 @@ class FaultInjector {
   /** Restarts a member with a slow or failing disk, and then again with a healthy one. */
   async #disruptDisk(member: ClusterMember, injection: string, durationMs: number): Promise<void> {
     const command = this.#commands.get(member)!;
-    if (!hasStrace) return;
+    if (!hasStrace) return failInCi("strace is missing");
     await member.member!.kill();
     const disturbed = member.launch(underStrace(command, "-e", injection), "");
     // With a failing disk it may exit before it is ready.
@@ -224,16 +250,24 @@ class FaultInjector {
   }
 }
 
-/** Injects `options.rounds` faults under load. Returns statistics to print, and throws if a guarantee was violated. */
-export async function runFaults(options: FaultsOptions): Promise<Readonly<Record<string, number>>> {
+/** Injects `options.rounds` faults under load. */
+export function runFaults(options: RunOptions & { readonly rounds: number }): Promise<Statistics> {
+  const commands = options.commands.map((command) => [...command, ...shortLogFlags]);
+  const steps = Array.from({ length: options.rounds }, (): Step => (injector) => injector.next());
+  return runSteps({ ...options, commands }, steps);
+}
+
+/** Runs the steps under load. Returns statistics to print, and throws if a guarantee was violated. */
+export async function runSteps(options: RunOptions, steps: readonly Step[]): Promise<Statistics> {
   const network = new FaultyNetwork();
-  const cluster = await Cluster.start(options.commands, flags, { network, hasSmallDisk: true });
+  const cluster = await Cluster.start(options.commands, [], { network, hasSmallDisk: true });
   try {
     const library = new LibraryCalls(cluster.members.map(({ clientPort }) => clientPort));
     const checker = new ConsistencyChecker(cluster, { seed: options.seed, workers: 12, pauseMsMax: 30, library });
     const injector = new FaultInjector(cluster, network, options);
-    for (let round = 0; round < options.rounds; round++) {
-      const what = await injector.next();
+    await checker.load.progress(options.initialWrites ?? 0, "before the first step");
+    for (const step of steps) {
+      const what = await step(injector);
       const healed = performance.now();
       await checker.load.progress(30, `after ${what}`);
       options.log(`${what}; 30 writes completed ${Math.round(performance.now() - healed)} ms later`);
