@@ -1,5 +1,5 @@
 # Builds and tests the artifacts of a release (docs/internals/releases.md), and keeps them with the run.
-# It publishes nothing.
+# It publishes nothing, and fails unless the sources have passed the qualification (docs/qualification.md).
 name: Release
 
 on:
@@ -32,7 +32,9 @@ jobs:
             libcap2-bin libstdc++6-arm64-cross qemu-user
           rustup target add aarch64-unknown-linux-gnu
       - name: Build
-        run: npm run release
+        env:
+          NODEJS_ORG_MIRROR: https://nodejs.org/dist
+        run: npm run release -- --qualified
       - name: Test
         env:
           RELEASE: .build/release

@@ -7,10 +7,11 @@ import { join } from "node:path";
 import { buildArchives } from "./archive.js";
 import { buildChart } from "./chart.js";
 import { buildDebianPackages } from "./debian-package.js";
-import { progress, ReleaseError, sha256 } from "./host.js";
+import { progress, ReleaseError, root, sha256 } from "./host.js";
 import { buildImages } from "./image.js";
 import { buildNpmPackages } from "./npm-packages.js";
 import { readOptions, usage } from "./options.js";
+import { requireSummary } from "./qualification.js";
 import { Release } from "./release.js";
 
 /** Each function writes its files to `release.output`. */
@@ -32,6 +33,7 @@ function writeChecksums(directory: string): void {
 async function main(args: readonly string[]): Promise<void> {
   const options = readOptions(args, Object.keys(artifacts));
   if (options === undefined) return console.log(usage(Object.keys(artifacts)));
+  const summary = options.isQualified ? requireSummary(root) : undefined;
   const release = new Release(options);
   try {
     for (const name of options.artifacts) {
@@ -41,6 +43,7 @@ async function main(args: readonly string[]): Promise<void> {
   } finally {
     release.removeStaging();
   }
+  if (summary !== undefined) writeFileSync(join(release.output, "qualification.md"), summary);
   writeChecksums(release.output);
   console.log(release.output);
 }

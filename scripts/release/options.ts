@@ -12,6 +12,7 @@ export interface ReleaseOptions {
   readonly nodes: ReadonlyMap<string, string>;
   readonly aptSources: string;
   readonly output: string;
+  readonly isQualified: boolean;
 }
 
 export const defaultOutput = join(root, ".build", "release");
@@ -22,6 +23,7 @@ export const usage = (artifacts: readonly string[]): string => `npm run release 
   --arch A,B          build only for these of: ${architectureNames.join(", ")}
   --node ARCH=PATH    bundle this bin/node of an unpacked Node.js LTS release (default: ${defaultNodeVersion}, from npm)
   --apt-sources FILE  take the image's Debian packages from this sources.list (default: scripts/release/image.list)
+  --qualified         require that these sources have passed npm run qualify, and include its summary
   --output DIR        write to this empty directory (default: .build/release, which is cleared first)`;
 
 /** Parses the arguments. Returns undefined for --help. */
@@ -35,6 +37,7 @@ export function readOptions(args: readonly string[], artifacts: readonly string[
     nodes: new Map(values.node?.map(nodeOf)),
     aptSources: resolve(values["apt-sources"] ?? join(sourceDirectory, "image.list")),
     output: resolve(values.output ?? defaultOutput),
+    isQualified: values.qualified === true,
   };
 }
 
@@ -47,6 +50,7 @@ function parse(args: readonly string[]) {
     node: { ...text, multiple: true },
     "apt-sources": text,
     output: text,
+    qualified: { type: "boolean" },
   } as const;
   try {
     return parseArgs({ args: [...args], options }).values;

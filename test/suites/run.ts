@@ -61,7 +61,8 @@ function printBlock(name: string): void {
   blocks.delete(name);
 }
 
-function stopOnSignals(): void {
+/** Makes an interruption kill the running suites and exit. */
+export function stopOnSignals(): void {
   for (const [signal, code] of [
     ["SIGINT", 130],
     ["SIGTERM", 143],

@@ -173,7 +173,9 @@ export function allSuites(): readonly Suite[] {
     check("clippy", clippy, ["addon"]),
     { kind: "cargo", name: "cargo test", quick: true, tier: "basic", after: [], args: cargoTest.args },
     node("tidy", testFilesIn("test"), { quick: true }),
-    node("suites", [...testFiles("test/suites"), ...testFiles("scripts")], { quick: true }),
+    node("suites", [...testFiles("test/suites"), ...testFiles("test/qualify"), ...testFiles("scripts")], {
+      quick: true,
+    }),
     node("unit", testFiles("src"), { quick: true, concurrency: 2, isByDirectory: true }),
     node("bench", testFiles("bench"), { quick: true, isByDirectory: true }),
     node("simulation", testFiles("test/simulation"), { quick: true }),

@@ -44,6 +44,8 @@ function packageFinding(path: string, specifier: string, table: Table): string |
 
 function fileFinding(path: string, target: string, table: Table): string | undefined {
   if (allowedDeepImports.has(`${path} → ${target}`)) return undefined;
+  // The qualification writes the summary that the release script requires.
+  if (path.startsWith("test/qualify/") && target.startsWith("scripts/release/")) return undefined;
   const from = path.startsWith("src/") ? tableDirOf(path, table) : undefined;
   const top = target.slice(0, target.indexOf("/"));
   if (top !== "src") {

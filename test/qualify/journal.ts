@@ -1,0 +1,48 @@
+/** Records every attempt at a stage, for all commits. */
+import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import type { Checkout } from "../../scripts/release/qualification.js";
+import { randomSeed } from "../../src/platform/base/seed.test-support.js";
+import type { SuiteResult } from "../suites/run-suite.js";
+
+export interface Attempt extends Checkout {
+  readonly stage: string;
+  readonly seed: number;
+  /** An attempt is recorded as interrupted before it starts. */
+  readonly outcome: "interrupted" | "passed" | "failed";
+  /** The user's reason for repeating a failed stage. */
+  readonly reason: string | undefined;
+  readonly seconds: number;
+  readonly results: readonly SuiteResult[];
+}
+
+export class Journal {
+  readonly #path: string;
+  readonly #attempts: Attempt[];
+
+  constructor(path: string) {
+    this.#path = path;
+    this.#attempts = existsSync(path) ? (JSON.parse(readFileSync(path, "utf8")) as Attempt[]) : [];
+  }
+
+  /** Returns the attempts at a stage with these sources, oldest first. */
+  attemptsAt(stage: string, sources: string): Attempt[] {
+    return this.#attempts.filter((each) => each.stage === stage && each.sources === sources);
+  }
+
+  /** A stage keeps its seed until it passes, also on later commits, so that a fix meets the seed that needed it. */
+  nextSeed(stage: string, sources: string): number {
+    const last = this.attemptsAt(stage, sources).at(-1) ?? this.#attempts.findLast((each) => each.stage === stage);
+    return last === undefined || last.outcome === "passed" ? randomSeed() : last.seed;
+  }
+
+  append(attempt: Attempt): void {
+    this.#attempts.push(attempt);
+    writeFileSync(`${this.#path}.new`, JSON.stringify(this.#attempts, null, 2), { flush: true });
+    renameSync(`${this.#path}.new`, this.#path);
+  }
+
+  replaceLast(attempt: Attempt): void {
+    this.#attempts.pop();
+    this.append(attempt);
+  }
+}

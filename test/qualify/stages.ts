@@ -1,0 +1,118 @@
+/**
+ * The stages of the qualification, in the order in which they run. docs/qualification.md describes them. Each gets
+ * LONG=1, its own SEED and, unless it is source-only, the programs of the release. The longest parts come first.
+ */
+import { cycleLength } from "../e2e/comparison/schedule.js";
+import { mutations } from "../simulation/mutations.js";
+import { releaseStage, type Part, type Stage } from "./stage.js";
+
+const tests = (...prefixes: string[]): Part => ({ tests: prefixes });
+const e2e = (...prefixes: string[]): Part => tests(...prefixes.map((prefix) => `test/e2e/${prefix}`));
+const suites = (...names: string[]): Part[] => names.map((suite) => ({ suite }));
+
+/** Runs a script of test/simulation/, which is faster on the bundled Node.js. It takes its seeds as arguments. */
+const simulator = (name: string, ...args: string[]): Part => ({
+  name,
+  command: [process.execPath, "dist/test/qualify/on-bundled-node.js", `dist/test/simulation/${name}.js`, ...args],
+  env: { LONG: undefined, SEED: undefined },
+});
+
+/** Mutants measure the tests, not the server, so they keep the seeds that are known to detect them. */
+const halfOfMutants = (half: number): Part =>
+  simulator("mutants", "--workers=1", "--", ...mutations.filter((_, i) => i % 2 === half).map(({ name }) => name));
+
+/** Returns half of a cycle of schedules. Those with the same first fault stay together, to compare their rates. */
+function halfOfComparison(seed: number, half: number): Part {
+  const seeds = Array.from({ length: cycleLength }, (_, i) => seed + i).filter((each) => each % 2 === half);
+  return { ...e2e("comparison/under-faults."), env: { SEEDS: seeds.join() } };
+}
+
+export const stages: readonly Stage[] = [
+  {
+    name: releaseStage,
+    minutes: 12,
+    needs: ["go"],
+    parts: () => [
+      { name: "artifacts", command: [process.execPath, "dist/test/qualify/build-release.js"] },
+      ...suites("etcd", "programs"),
+    ],
+  },
+  {
+    name: "checks",
+    minutes: 8,
+    isSourceOnly: true,
+    parts: () => [
+      ...suites("cargo test", "clippy", "lint", "format", "cargo fmt", "generated code", "generated docs"),
+      tests("test/tidy.", "test/monitoring.", "test/suites/", "test/qualify/", "scripts/", "bench/"),
+    ],
+  },
+  {
+    name: "unit",
+    minutes: 17,
+    isSourceOnly: true,
+    needs: ["strace"],
+    parts: () => [tests("src/", "test/exhaustive/", "test/scenario/")],
+  },
+  {
+    name: "simulation",
+    minutes: 18,
+    isSourceOnly: true,
+    parts: (seed) => [
+      tests("test/simulation/"),
+      simulator("simulate", `--first=${seed}`, "--seeds=2000", "--no-coverage"),
+    ],
+  },
+  { name: "mutants", minutes: 22, isSourceOnly: true, parts: () => [halfOfMutants(0), halfOfMutants(1)] },
+  {
+    name: "conformance",
+    minutes: 25,
+    concurrency: 3,
+    parts: () => [
+      e2e("etcd-tests.", "apiserver."),
+      { ...tests("test/conformance/boundaries."), env: { MINUTES: "0" } },
+      tests("test/conformance/", "test/gateway/", "test/fuzz/"),
+    ],
+  },
+  {
+    name: "server",
+    minutes: 20,
+    needs: ["faketime", "mkfs.exfat", "mount.exfat-fuse", "strace"],
+    parts: () => [e2e("")],
+  },
+  {
+    name: "tools",
+    minutes: 16,
+    needs: ["fish", "strace", "zsh"],
+    parts: () => [e2e("bench-", "console/", "doctor/", "etcdctl", "install.", "library/", "own-", "tools/")],
+  },
+  { name: "clusters", minutes: 17, needs: ["strace"], parts: () => [e2e("cluster/")] },
+  {
+    name: "faults",
+    minutes: 13,
+    needs: ["strace"],
+    parts: () => [e2e("power-loss/", "patroni/", "cluster/rolling-upgrades.")],
+  },
+  {
+    name: "comparison",
+    minutes: 34,
+    needs: ["mvn"],
+    parts: (seed) => [halfOfComparison(seed, 0), halfOfComparison(seed, 1)],
+  },
+  {
+    name: "artifacts",
+    minutes: 25,
+    needs: ["qemu-aarch64"],
+    // Without RELEASE, the test for arm64 builds its own archive.
+    parts: () => [e2e("release/"), { ...e2e("release/arm64."), env: { RELEASE: undefined } }],
+  },
+  { name: "kubernetes", minutes: 20, parts: () => [e2e("helm/", "release/kubeadm.")] },
+  {
+    name: "large",
+    minutes: 20,
+    concurrency: 1,
+    parts: () => [
+      { ...e2e("large/full-size."), env: { FULL_SIZE_GB: "8" } },
+      { ...e2e("large/free-list."), env: { SOAK_MINUTES: "10" } },
+    ],
+  },
+];
