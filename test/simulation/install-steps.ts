@@ -33,6 +33,7 @@ export function observeInstall(member: SimulatedMember, backend: MemoryBackend, 
   backend.finishInstall = async (fresh, adopt) => {
     await step("beforeReplace");
     await prototype.finishInstall.call(backend, fresh, adopt);
+    member.storeCorruption = null;
     member.world.installs++;
     await step("afterReplace");
   };

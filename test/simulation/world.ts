@@ -336,6 +336,8 @@ export class World {
       await this.#until(this.timeline.now + 10 * startedMs, () => false);
       member.restartAfter(0);
       member.loss = "volume";
+      // Without this flag, a member that the cluster does not list as started would pass for a founder that starts late.
+      if (member.publishedIndex === null) member.config = { ...member.config, waitForPeers: true };
     }
     const isSettled = ({ current }: SimulatedMember): boolean => {
       const { membership } = this.checker;
