@@ -20,6 +20,7 @@ import {
 } from "../../platform/native/index.js";
 import { GatewayLoad, originMetadata } from "../load/gateway-load.js";
 import { CallAudit, type Audit, type CallToAudit } from "./call-audit.js";
+import { TransientMap } from "./transient-map.js";
 
 /** Sends a batch of call records to the main thread. */
 export type Submit = (bytes: Uint8Array, length: number) => void;
@@ -119,7 +120,7 @@ const batchBytesMax = 1 << 20;
 export class CallClient {
   readonly #submit: Submit;
   readonly #callsMax: number;
-  readonly #inFlight = new Map<number, CallState>();
+  readonly #inFlight = new TransientMap<number, CallState>();
   /** Number of internal calls in `#inFlight`. */
   #internalCount = 0;
   readonly #idBase: number;
