@@ -395,7 +395,7 @@ test("reads and other streams do not wait behind the requests of a watch stream,
   harness.accept(
     concat([watchStream(1, 2000), watchStream(2, 1), callRecord(3, rangeMethod, encodeRangeRequest(all))]),
   );
-  assert.deepEqual([harness.takeReplies()[0]?.callId, harness.watches.watchers], [3, 128]);
+  assert.deepEqual([harness.takeReplies()[0]?.callId, harness.watches.watchers], [3, 16]);
   harness.calls.beginTurn();
   const cancel = encodeWatchRequest({ requestUnion: { case: "cancelRequest", value: { watchId: 2000n } } });
   harness.accept(callRecord(1, watchMethod, cancel, CallKind.Message));
@@ -404,7 +404,7 @@ test("reads and other streams do not wait behind the requests of a watch stream,
   const replies = harness.takeReplies();
   assert.equal(
     replies.findIndex(({ callId }) => callId === 2),
-    256,
+    32,
   );
   assert.deepEqual(
     replies.filter(({ callId }) => callId === 1).map(({ message }) => Number(decodeWatchResponse(message).watchId)),
@@ -415,7 +415,7 @@ test("reads and other streams do not wait behind the requests of a watch stream,
 test("waiting watch requests are limited in size, and end with their stream", async () => {
   const harness = await Harness.open();
   const key = Buffer.alloc(1 << 20);
-  harness.accept(watchStream(1, 128));
+  harness.accept(watchStream(1, 16));
   harness.accept(watchStream(3, 33, key));
   harness.accept(watchStream(2, 32, key));
   harness.accept(callRecord(2, watchMethod, new Uint8Array(0), CallKind.Cancel));

@@ -381,7 +381,7 @@ export class Calls {
     records.reset(bytes, end, from);
     while (this.#hasTurnBudget && records.next()) {
       if (records.kind === CallKind.Message && this.#handlers[records.method] === "watch") {
-        this.#handledCount += this.#watchRequests.accept(records, end);
+        this.#handledCount += this.#watchRequests.accept(records);
       } else {
         this.#turnCalls++;
         this.#handledCount++;

@@ -65,10 +65,10 @@ export class CallContext {
     this.#server.core.requests.readLinearizable(bytes, recordStart, recordEnd);
   }
 
-  /** Passes the record to the apply thread, which serves it from local state. */
-  serveLocally(): void {
-    const { bytes, recordStart, recordEnd } = this.record;
-    this.#applyBatch.append(bytes, recordStart, recordEnd);
+  /** Passes the record, and any before it from offset `start` on, to the apply thread, which serves from local state. */
+  serveLocally(start = this.record.recordStart): void {
+    const { bytes, recordEnd } = this.record;
+    this.#applyBatch.append(bytes, start, recordEnd);
   }
 
   /** Sends the proposals, reads and responses that have accumulated. Called once per batch. */

@@ -13,12 +13,13 @@ import {
   type EtcdError,
 } from "../../proto/errors/index.js";
 import { Registry } from "../../platform/metrics/index.js";
-import { CallKind } from "../../platform/native/index.js";
+import { CallBatchReader, CallKind } from "../../platform/native/index.js";
 import { encodeDeleteRangeRequest, encodePutRequest, encodeTxnRequest } from "../../proto/index.js";
 import { systemClock, type AuthListener, type EtcdServer } from "../../server/index.js";
 import { RequestLog } from "../request-stats.js";
 import { callRecord } from "./call-record.test-support.js";
 import { Dispatcher } from "./dispatcher.js";
+import { Identities } from "./identities.js";
 import { methodIndex, servedMethods } from "./methods.js";
 
 const key = Uint8Array.of(107);
@@ -31,6 +32,8 @@ class Harness {
   readonly proposed: number[] = [];
   /** Backpressure applies once this many calls have been proposed. */
   #proposalsMax = Infinity;
+  /** The records that were last sent to the apply thread. */
+  applyBatch = Buffer.alloc(0);
   readonly barriers: (() => void)[] = [];
   readonly core = {
     clusterVersion: null as string | null,
@@ -69,7 +72,12 @@ class Harness {
         check: (...args: [number, number, number, number, (error: null) => void]) =>
           this.barriers.push(() => args[4](null)),
       },
-      calls: { send: () => this.reached.push("apply") },
+      calls: {
+        send: (_index: number, records: Uint8Array, length: number) => {
+          this.applyBatch = Buffer.from(records.subarray(0, length));
+          this.reached.push("apply");
+        },
+      },
       flush: () => {},
     },
     subscribeToAuth: (listener: AuthListener) => void (this.#auth = listener),
@@ -128,6 +136,11 @@ class Harness {
 
   call(callId: number, method: number, message: Uint8Array = new Uint8Array(0), token = ""): void {
     this.#batches.push(callRecord(callId, message, method, CallKind.Call, token));
+    this.#dispatcher.wake();
+  }
+
+  batch(records: Uint8Array): void {
+    this.#batches.push(records);
     this.#dispatcher.wake();
   }
 
@@ -334,4 +347,34 @@ test("a login whose client has gone is not hashed, or not proposed if its hash h
     harness.errors.sort((a, b) => a.callId - b.callId).map(({ error }) => error.constructor),
     [ErrContextCanceled, ErrContextCanceled, ErrContextCanceled, ErrAuthFailed],
   );
+});
+
+test("passes on a burst of watch requests in runs, each request with the caller of its own stream", (t) => {
+  const harness = new Harness();
+  harness.core.requests.callers.isAuthOn = true;
+  const callerOf = t.mock.method(Identities.prototype, "callerOf", ({ callId }: CallBatchReader) => callId);
+  const watch = methodIndex("/etcdserverpb.Watch/Watch");
+  const request = (i: number): Uint8Array =>
+    callRecord(100 + Math.floor(i / 300), Uint8Array.of(0x0a, i), watch, CallKind.Message);
+  const burst = Buffer.concat(Array.from({ length: 3000 }, (_, i) => request(i)));
+  harness.batch(burst);
+  assert.ok(callerOf.mock.callCount() < 300);
+  const record = new CallBatchReader();
+  for (record.reset(burst, burst.length); record.next();) record.caller = record.callId;
+  assert.ok(harness.applyBatch.equals(burst));
+});
+
+test("a run of messages ends at its limit, and before another stream, kind or tag, or an empty message", () => {
+  const tag = Uint8Array.of(0x0a);
+  const message = (callId: number, bytes: Uint8Array): Uint8Array => callRecord(callId, bytes, 0, CallKind.Message);
+  const similar = message(1, tag);
+  const skipped = (third: Uint8Array, countMax = 9): number => {
+    const [record, batch] = [new CallBatchReader(), Buffer.concat([similar, similar, third, similar])];
+    record.reset(batch, batch.length);
+    record.next();
+    return record.skipSimilarMessages(countMax);
+  };
+  assert.deepEqual([skipped(similar), skipped(similar, 2)], [3, 2]);
+  const others = [message(2, tag), callRecord(1, tag, 0), message(1, Uint8Array.of(0x12)), message(1, Uint8Array.of())];
+  for (const other of others) assert.equal(skipped(other), 1);
 });

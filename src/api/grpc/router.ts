@@ -109,6 +109,10 @@ interface RouterOptions {
 
 const alarmActionMax = 2;
 const watchMethod = methodIndex("/etcdserverpb.Watch/Watch");
+/** Size of the undispatched records of a batch above which watch requests are passed on in runs. */
+const watchBurstBytes = 8 << 10;
+/** Maximum length of such a run. It is prime, so that load accounting sees all keys of a repeating pattern. */
+const watchRunMax = 251;
 
 export class Router {
   readonly #server: EtcdServer;
@@ -236,6 +240,7 @@ export class Router {
   /** Passes the current record, an event of a call in progress, to the call's owner. */
   deliver(): void {
     const { kind, callId, method } = this.#call.record;
+    if (method === watchMethod && kind === CallKind.Message) return this.#deliverWatchRequests();
     const owner = this.#owners[method]!;
     if (method === watchMethod) this.#load?.watchRecord(this.#call.record);
     if (kind === CallKind.Cancel) {
@@ -291,6 +296,18 @@ export class Router {
     else owner.cancel(callId);
     this.#server.replies.error(callId, error);
     this.#server.replies.flush();
+  }
+
+  /**
+   * A client can send watch requests faster than they can be dispatched one by one, and other calls would queue behind
+   * them. In a burst, a run of them is therefore authenticated and accounted for only once.
+   */
+  #deliverWatchRequests(): void {
+    const { record } = this.#call;
+    const { recordStart, bytesLeft } = record;
+    const skipped = bytesLeft > watchBurstBytes ? record.skipSimilarMessages(watchRunMax - 1) : 0;
+    this.#load?.watchRecord(record, 1 + skipped);
+    this.#call.serveLocally(recordStart);
   }
 
   #deliverMessage(owner: CallOwner): void {

@@ -99,18 +99,21 @@ export class LoadAccounts {
       this.#leases.granted(varintOf(fieldAt(sample.response, 2)), source, sample.weight);
   }
 
-  /** Handles any record of a watch stream. The member's own streams have no address, and are not counted. */
-  watchRecord(record: CallBatchReader): void {
+  /**
+   * Handles any record of a watch stream. A request stands for `count` of its type. The member's own streams have no
+   * address, and are not counted.
+   */
+  watchRecord(record: CallBatchReader, count = 1): void {
     const { kind, callId, bytes, messageStart, messageEnd } = record;
     if (kind === CallKind.Cancel) this.#watchStreams.delete(callId);
     if (kind === CallKind.Call && record.findMetadata(MetadataTag.RemoteAddress))
       this.#watchStreams.set(callId, { source: this.#sourceOf(record), watches: 0 });
     const stream = messageStart < messageEnd ? this.#watchStreams.get(callId) : undefined;
     if (stream === undefined) return;
-    if (bytes[messageStart] === watchTag.cancel && stream.watches > 0) stream.watches--;
+    if (bytes[messageStart] === watchTag.cancel) stream.watches = Math.max(0, stream.watches - count);
     if (bytes[messageStart] !== watchTag.create) return;
-    stream.watches++;
-    const weight = this.#watchSampler.weigh(0);
+    stream.watches += count;
+    const weight = count * this.#watchSampler.weigh(0);
     if (weight === 0) return;
     const key = fieldAt(bytes.subarray(messageStart, Math.min(messageEnd, messageStart + headBytes)), 1, 1);
     this.#currentPeriod().rankings.get("watches-created")!.add(stream.source, prefixOf(key), weight);

@@ -3,11 +3,14 @@
  * and other calls must not queue behind them. The requests of a stream stay in order, and streams take turns.
  */
 import { bufferBytes, copyOf, Fifo } from "../../platform/base/index.js";
-import { CallBatchReader, CallKind } from "../../platform/native/index.js";
+import { CallBatchReader } from "../../platform/native/index.js";
 import type { Watches } from "./watches.js";
 
 /** Maximum number of new requests that a turn handles, and also of waiting ones. Either takes under a millisecond. */
 const turnRequestsMax = 128;
+/** A request takes several times as long until V8 has optimized the code, so the limit starts lower and grows with use. */
+const turnRequestsInitial = 16;
+const requestsPerIncrement = 128;
 /** Maximum size of the waiting requests. Beyond it, the stream with the largest share is closed. */
 const waitingBytesMax = bufferBytes("watchRequests");
 /** Estimate of the memory that a `Run` needs in addition to its records. */
@@ -32,6 +35,7 @@ export class WatchRequests {
   readonly #waiting = new Map<number, Runs>();
   #waitingBytes = 0;
   #newRequests = 0;
+  #handledRequests = 0;
 
   constructor(watches: Watches, turnMax = turnRequestsMax) {
     this.#watches = watches;
@@ -47,19 +51,16 @@ export class WatchRequests {
   }
 
   /**
-   * Handles the current request of `records`, or queues it with those of its stream that directly follow it before
-   * offset `end`. Returns the number of requests taken, and leaves `records` on the last.
+   * Handles the current request of `records`, or queues it with those of its stream that directly follow it.
+   * Returns the number of requests taken, and leaves `records` on the last.
    */
-  accept(records: CallBatchReader, end: number): number {
+  accept(records: CallBatchReader): number {
     const { callId, bytes, recordStart } = records;
-    if (!this.#waiting.has(callId) && this.#newRequests++ < this.#turnMax) {
-      this.#watches.handleRecord(records);
+    if (!this.#waiting.has(callId) && this.#newRequests++ < this.#turnLimit) {
+      this.#handle(records);
       return 1;
     }
-    const ahead = this.#reader;
-    let count = 1;
-    ahead.reset(bytes, end, records.recordEnd);
-    for (; ahead.next() && ahead.callId === callId && ahead.kind === CallKind.Message; count++) records.next();
+    const count = 1 + records.skipMessages();
     this.#enqueue(callId, copyOf(bytes, recordStart, records.recordEnd));
     return count;
   }
@@ -67,7 +68,7 @@ export class WatchRequests {
   /** Handles waiting requests for one time slice. */
   work(): void {
     if (!this.hasWork) return;
-    let left = this.#turnMax;
+    let left = this.#turnLimit;
     for (const [callId, runs] of this.#waiting) {
       for (; left > 0 && runs.length > 0; left--) this.#handleFirst(runs);
       this.#waiting.delete(callId);
@@ -80,6 +81,15 @@ export class WatchRequests {
   cancel(callId: number): void {
     this.#waitingBytes -= this.#waiting.get(callId)?.bytes ?? 0;
     this.#waiting.delete(callId);
+  }
+
+  get #turnLimit(): number {
+    return Math.min(this.#turnMax, turnRequestsInitial + Math.floor(this.#handledRequests / requestsPerIncrement));
+  }
+
+  #handle(request: CallBatchReader): void {
+    this.#handledRequests++;
+    this.#watches.handleRecord(request);
   }
 
   #enqueue(callId: number, bytes: Uint8Array): void {
@@ -105,7 +115,7 @@ export class WatchRequests {
     reader.next();
     run.from = reader.recordEnd;
     if (run.from === run.bytes.length) this.#dropFirst(runs);
-    this.#watches.handleRecord(reader);
+    this.#handle(reader);
   }
 
   #dropFirst(runs: Runs): void {

@@ -164,6 +164,42 @@ export class CallBatchReader {
     return true;
   }
 
+  /** Advances over the messages of the current call that directly follow, and returns their number. */
+  skipMessages(): number {
+    // A burst arrives before this loop is fully optimized, and V8 inlines signed reads at an earlier stage.
+    const view = this.#view;
+    const bytes = this.#bytes;
+    const callId = this.callId | 0;
+    let count = 0;
+    for (let at = this.#next; at < this.#end; this.#next = at += view.getInt32(at, true)) {
+      if (view.getInt32(at + 4, true) !== callId || bytes[at + 8] !== CallKind.Message) break;
+      this.#start = at;
+      count++;
+    }
+    return count;
+  }
+
+  /**
+   * Like `skipMessages`, but only over up to `countMax` messages that start with the same tag as the current one. They
+   * also get its caller.
+   */
+  skipSimilarMessages(countMax: number): number {
+    const { bytes, caller, messageStart, messageEnd } = this;
+    if (messageStart === messageEnd) return 0;
+    const view = this.#view;
+    const callId = this.callId | 0;
+    let count = 0;
+    for (let at = this.#next; at < this.#end && count < countMax; this.#next = at += view.getInt32(at, true)) {
+      if (view.getInt32(at + 4, true) !== callId || bytes[at + 8] !== CallKind.Message) break;
+      const tagAt = at + callHeaderBytes + view.getInt32(at + 16, true);
+      if (view.getInt32(at + 12, true) === 0 || bytes[tagAt] !== bytes[messageStart]) break;
+      view.setInt32(at + 28, caller, true);
+      this.#start = at;
+      count++;
+    }
+    return count;
+  }
+
   /** The bytes that all offsets below refer to. */
   get bytes(): Uint8Array {
     return this.#bytes;
