@@ -58,26 +58,33 @@ export async function run(program: string, args: readonly string[], options: Exe
   }
 }
 
-/**
- * Downloads an npm package once, whichever platform it is for, and returns its unpacked directory. `integrity` is the
- * expected digest, as in package-lock.json.
- */
-export async function fetchPackage(name: string, version: string, integrity: string): Promise<string> {
-  const directory = join(downloads, `${name.replace("/", "-")}-${version}-${sha256(integrity).slice(0, 8)}`);
+/** Returns the directory `name` of the cache. If it is missing, `download` must create package/ in `work`. */
+export async function downloadOnce(name: string, download: (work: string) => Promise<void>): Promise<string> {
+  const directory = join(downloads, name);
   if (existsSync(directory)) return directory;
-  progress(`downloading ${name} ${version}`);
   mkdirSync(downloads, { recursive: true });
   const work = mkdtempSync(`${directory}.`);
   try {
-    const tarball = (await run("npm", ["pack", "--silent", `${name}@${version}`], { cwd: work })).trim();
-    const digest = createHash("sha512").update(readFileSync(join(work, tarball)));
-    if (`sha512-${digest.digest("base64")}` !== integrity)
-      throw new ReleaseError(`${name} ${version} does not have the expected digest ${integrity}`);
-    await run("tar", ["--extract", "--gzip", "--no-same-owner", "--file", tarball], { cwd: work });
+    await download(work);
     // A concurrent build may have downloaded it first.
     if (!existsSync(directory)) renameSync(join(work, "package"), directory);
   } finally {
     rmSync(work, { recursive: true, force: true });
   }
   return directory;
+}
+
+/**
+ * Downloads an npm package once, whichever platform it is for, and returns its unpacked directory. `integrity` is the
+ * expected digest, as in package-lock.json.
+ */
+export function fetchPackage(name: string, version: string, integrity: string): Promise<string> {
+  return downloadOnce(`${name.replace("/", "-")}-${version}-${sha256(integrity).slice(0, 8)}`, async (work) => {
+    progress(`downloading ${name} ${version}`);
+    const tarball = (await run("npm", ["pack", "--silent", `${name}@${version}`], { cwd: work })).trim();
+    const digest = createHash("sha512").update(readFileSync(join(work, tarball)));
+    if (`sha512-${digest.digest("base64")}` !== integrity)
+      throw new ReleaseError(`${name} ${version} does not have the expected digest ${integrity}`);
+    await run("tar", ["--extract", "--gzip", "--no-same-owner", "--file", tarball], { cwd: work });
+  });
 }

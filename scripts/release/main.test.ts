@@ -1,22 +1,29 @@
-/** Tests that `npm run release` rejects bad input before it builds or downloads anything. */
+/** Tests that `npm run release` rejects bad input before it builds anything. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { after, test } from "node:test";
-import { fileURLToPath } from "node:url";
+import { after } from "node:test";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { createTemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
+import { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 import { architectures, isHost } from "./architectures.js";
 import { writeFile } from "./host.js";
+import { defaultNodeVersion } from "./node-runtime.js";
 
 const directory = createTemporaryDir();
 const output = join(directory, "output");
+const [mirror, cache] = [join(directory, "mirror"), join(directory, "cache")];
+const env = { ...process.env, NODEJS_ORG_MIRROR: pathToFileURL(mirror).href, XDG_CACHE_HOME: cache };
 const host = architectures.find(isHost)!;
 after(() => rmSync(directory, { recursive: true }));
 
 function failureOf(...args: string[]): string {
   const main = fileURLToPath(new URL("./main.js", import.meta.url));
-  const { status, stderr } = spawnSync(process.execPath, [main, "--output", output, ...args], { encoding: "utf8" });
+  const { status, stderr } = spawnSync(process.execPath, [main, "--output", output, ...args], {
+    encoding: "utf8",
+    env,
+  });
   assert.equal(status, 1, stderr);
   return stderr;
 }
@@ -45,4 +52,15 @@ test("Node.js must be a recent LTS release for the architecture, with its licens
   assert.match(withNode("24.11.0,137,s390x,Krypton"), /is for s390x, not for /);
   assert.match(withNode(`24.11.0,137,${host.nodeName},Krypton`), /LICENSE is missing/);
   assert.deepEqual(readdirSync(output), [], "a failed build has no SHA256SUMS");
+});
+
+extendedTest("Node.js from a mirror must have the pinned digest, and npm is no fallback for it", () => {
+  const args = ["--only", "archive", "--arch", host.name];
+  assert.match(failureOf(...args), /^curl: /m);
+
+  const [cwd, name] = [join(mirror, `v${defaultNodeVersion}`), `node-v${defaultNodeVersion}-linux-${host.nodeName}`];
+  for (const path of ["bin/node", "LICENSE"]) writeFile(join(cwd, name, path), "");
+  spawnSync("tar", ["-czf", `${name}.tar.gz`, name], { cwd });
+  assert.match(failureOf(...args), /Node\.js from file:\S+\.tar\.gz has the digest \w{64}, not \w{64}$/m);
+  assert.deepEqual(readdirSync(join(cache, "etcd-ts", "release")), []);
 });

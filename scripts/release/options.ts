@@ -21,10 +21,12 @@ const architectureNames = architectures.map(({ name }) => name);
 export const usage = (artifacts: readonly string[]): string => `npm run release -- [options]
   --only A,B          build only these of: ${artifacts.join(", ")}
   --arch A,B          build only for these of: ${architectureNames.join(", ")}
-  --node ARCH=PATH    bundle this bin/node of an unpacked Node.js LTS release (default: ${defaultNodeVersion}, from npm)
+  --node ARCH=PATH    bundle this bin/node of an unpacked Node.js LTS release (default: ${defaultNodeVersion})
   --apt-sources FILE  take the image's Debian packages from this sources.list (default: scripts/release/image.list)
   --qualified         require that these sources have passed npm run qualify, and include its summary
-  --output DIR        write to this empty directory (default: .build/release, which is cleared first)`;
+  --output DIR        write to this empty directory (default: .build/release, which is cleared first)
+
+Set NODEJS_ORG_MIRROR=https://nodejs.org/dist to download the default Node.js from its makers instead of from npm.`;
 
 /** Parses the arguments. Returns undefined for --help. */
 export function readOptions(args: readonly string[], artifacts: readonly string[]): ReleaseOptions | undefined {
