@@ -4,7 +4,6 @@
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
@@ -19,7 +18,7 @@ import {
   until,
   type TemporaryDir,
 } from "../../support/index.js";
-import { commandsOf, longSkip } from "./harness.js";
+import { commandsOf, embeddedFiles, longSkip, sha256 } from "./harness.js";
 
 const sysroot = process.arch === "x64" ? "sysroot_linux-64" : "sysroot_linux-aarch64";
 
@@ -86,12 +85,10 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     };
     const node = components.find(({ name }) => name === "node")!;
     assert.ok(installOutput.includes(`Node.js v${node.version})`));
-    const program = readFileSync(join(unpacked, "etcd"));
-    const index = program.toString("latin1", Number(program.readBigUInt64LE(program.length - 16)));
-    const [offset = 0, bytes = 0] = /^(\d+) (\d+) data node$/m.exec(index)!.slice(1).map(Number);
-    const digest = createHash("sha256").update(program.subarray(offset, offset + bytes));
-    assert.equal(digest.digest("hex"), node.hashes![0].content);
-    assert.equal(index.match(/uws_\w+\.node/g)!.length, 1, "only one binary of uWebSockets.js is included");
+    const files = embeddedFiles(join(unpacked, "etcd"));
+    assert.equal(sha256(files.get("node")!), node.hashes![0].content);
+    const addons = [...files.keys()].filter((path) => /uws_\w+\.node/.test(path));
+    assert.equal(addons.length, 1, "only one binary of uWebSockets.js is included");
 
     assert.match(readFileSync(join(unpacked, "NOTICE"), "utf8"), /^etcd \(https:/m);
     const licenses = readFileSync(join(unpacked, "THIRD-PARTY-LICENSES.txt"), "utf8");

@@ -1,7 +1,8 @@
 /** Helpers that the tests of the release share. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { writeFileSync } from "node:fs";
+import { createHash } from "node:crypto";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
@@ -48,4 +49,16 @@ export function bootstrapDebian(name: string, suite: string, args: readonly stri
     const env = { ...process.env, ...(await debianPrograms("mmdebstrap")) };
     await promisify(execFile)("unshare", ["--mount", "mmdebstrap", "--mode=root", ...args, suite, directory], { env });
   });
+}
+
+export const sha256 = (content: Uint8Array): string => createHash("sha256").update(content).digest("hex");
+
+/** Returns the files in a single-file program (scripts/release/program-file.ts), by their path. */
+export function embeddedFiles(program: string): Map<string, Buffer> {
+  const bytes = readFileSync(program);
+  const index = bytes.toString("utf8", Number(bytes.readBigUInt64LE(bytes.length - 16)), bytes.length - 16);
+  const files = new Map<string, Buffer>();
+  for (const [, offset, size, path] of index.matchAll(/^(\d+) (\d+) \w+ (.+)$/gm))
+    files.set(path!, bytes.subarray(Number(offset), Number(offset) + Number(size)));
+  return files;
 }

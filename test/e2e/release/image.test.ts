@@ -6,6 +6,7 @@ import { after, before, describe, test } from "node:test";
 import {
   Container,
   containerUid,
+  packageRoot,
   releaseArtifact,
   Sandbox,
   temporaryDir,
@@ -15,7 +16,7 @@ import {
   type Image,
   type TemporaryDir,
 } from "../../support/index.js";
-import { longSkip } from "./harness.js";
+import { embeddedFiles, longSkip, sha256 } from "./harness.js";
 
 let dir: TemporaryDir;
 let sandbox: Sandbox;
@@ -46,6 +47,13 @@ async function startMember(name: string, options: ContainerOptions = {}): Promis
   );
   assert.equal(process.child.exitCode, null, process.stderr);
   return container;
+}
+
+/** Returns the SBOM names in the rows of SECURITY.md's table of binaries that state an origin and a pin. */
+function documentedBinaries(): string[] {
+  const [section] = /^## Third-party binaries$[^]*?^## /m.exec(readFileSync(join(packageRoot, "SECURITY.md"), "utf8"))!;
+  const rows = section.split("\n").map((line) => line.split("|").map((cell) => cell.trim()));
+  return rows.flatMap(([, , names, origin, pin]) => (origin && pin && names!.match(/(?<=`)[^`, ]+(?=`)/g)) || []);
 }
 
 describe("the image", { skip: longSkip() }, () => {
@@ -90,6 +98,22 @@ describe("the image", { skip: longSkip() }, () => {
       assert.equal(/uws_linux/.test(await output(container, "cat /proc/1/maps")), !usesNode);
       await container.stop();
     }
+  });
+
+  test("has exactly the third-party binaries that SECURITY.md lists", () => {
+    type Component = { name: string; purl: string; hashes?: [{ content: string }] };
+    const sbom = readFileSync(join(image.directory, "rootfs/usr/share/doc/etcd-ts/sbom.cdx.json"), "utf8");
+    const { components } = JSON.parse(sbom) as { components: Component[] };
+    // A file that is included as it is has a digest. The libraries that a toolchain links in are generic packages.
+    const prebuilt = components.filter(({ purl, hashes }) => hashes !== undefined || purl.startsWith("pkg:generic/"));
+    assert.deepEqual(documentedBinaries().sort(), prebuilt.map(({ name }) => name).sort());
+
+    const digests = prebuilt.map(({ hashes }) => hashes?.[0].content);
+    const others = [...embeddedFiles(join(image.directory, "rootfs/usr/local/bin/etcd"))]
+      .filter(([, content]) => ["\x7fELF", "\0asm"].includes(content.toString("latin1", 0, 4)))
+      .filter(([, content]) => !digests.includes(sha256(content)))
+      .map(([path]) => path.split(".")[0]);
+    assert.deepEqual(others, ["native/addon/etcd-ts-native", "native/addon/lmdb", "native/loadgen/load"]);
   });
 
   test("has CA certificates, and lists its Debian packages in its SBOM", () => {
