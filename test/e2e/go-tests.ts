@@ -11,7 +11,7 @@ const retriesMax = 5;
 /** Minimum time between progress reports. The runner stops a test file that is silent for too long. */
 const progressMsMin = 120_000;
 
-interface GoTests {
+export interface GoTests {
   /** The test binary and its arguments, possibly preceded by a wrapper command. */
   readonly command: readonly [string, ...string[]];
   /** Pattern of the test names to run. Default: all. */

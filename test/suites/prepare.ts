@@ -36,6 +36,7 @@ async function preparePrograms(): Promise<void> {
   await kubernetesObjectsProgram();
   await alertsProgram();
   await previousServer();
+  await etcdTests("robustness");
   await fetched;
 }
 

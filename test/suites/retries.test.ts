@@ -22,7 +22,7 @@ test("only a failure to set up and an exceeded time limit are retryable", () => 
 test("a Go test is not retryable after a wrong result or a crash, even if a call has also timed out", () => {
   const late = "    kv_test.go:9: \n        \tError:      \tReceived unexpected error:\n\tcontext deadline exceeded\n";
   assert.equal(isGoTestRetryable(late), true);
-  assert.equal(isGoTestRetryable("    compact_test.go:77: No waiters\n"), true);
+  assert.equal(isGoTestRetryable("    watch_test.go:9: response delayed over allowed threshold 150ms\n"), true);
   for (const output of [
     `${late}        \tError:      \tNot equal: \n`,
     `${late}    store_test.go:9: wrong list (-want +got):\n`,

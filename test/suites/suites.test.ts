@@ -79,6 +79,11 @@ describe("the table", () => {
     assert.deepEqual(unassignedFiles(suites, ["/x/lost.test.js"]), ["/x/lost.test.js"]);
   });
 
+  test("starts the suite `alone` after all others", () => {
+    const others = suites.map(({ name }) => name).filter((name) => name !== "alone");
+    assert.deepEqual(new Set(suites.find(({ name }) => name === "alone")!.after), new Set(others));
+  });
+
   test("selects suites by name, by tier or with --quick", () => {
     const names = (...args: string[]): string[] | undefined => chosenSuites(suites, args)?.map((suite) => suite.name);
     const tiers = (...args: string[]): unknown => chosenSuites(suites, args)?.map((suite) => suite.tier);

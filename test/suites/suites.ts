@@ -156,12 +156,19 @@ const cargoTest = cargo(
 
 /** Returns all suites. */
 export function allSuites(): readonly Suite[] {
+  const alone = testFiles("test/e2e/alone");
+  const others = concurrentSuites(testFiles("test/e2e").filter((file) => !alone.includes(file)));
+  // Some of etcd's own tests have time limits that hold only on an idle machine.
+  return [...others, node("alone", alone, { after: others.map(({ name }) => name) })];
+}
+
+function concurrentSuites(e2eFiles: readonly string[]): readonly Suite[] {
   return [
     // These two start first, because other suites depend on them.
     { ...check("addon", script("scripts/setup.mjs")), quick: false, tier: null },
     externalPrograms("etcd"),
     // The longest suite, though it is often idle. A file whose program is not built yet waits for that build.
-    node("e2e", longestFirst(testFiles("test/e2e")), { after: ["etcd"], concurrency: 3, isRetried: true }),
+    node("e2e", longestFirst(e2eFiles), { after: ["etcd"], concurrency: 3, isRetried: true }),
     externalPrograms("programs", ["etcd"]),
     // Much of this build uses one processor, so it runs next to e2e, before the tests of the release wait for it.
     externalPrograms("release", ["addon"]),
@@ -186,7 +193,7 @@ export function allSuites(): readonly Suite[] {
     node("fuzz", testFiles("test/fuzz"), { after: ["programs"] }),
     // Waits for e2e, so that the clusters of the two suites do not compete for the processors.
     {
-      ...node("bundled-node", longestFirst(testFiles("test/e2e").filter(runsOnBundledNode)), {
+      ...node("bundled-node", longestFirst(e2eFiles.filter(runsOnBundledNode)), {
         after: ["etcd", "e2e"],
         concurrency: 3,
         isRetried: true,

@@ -35,6 +35,7 @@ export const extendedFiles: readonly string[] = [
     "rolling-upgrades",
     "switch-binaries",
   ]),
+  ...inDirectory("test/e2e/alone", ["robustness", "watch-delay"]),
   "test/e2e/comparison/under-faults",
   "test/e2e/data-dir/with-etcd",
   ...inDirectory("test/e2e", [
@@ -90,6 +91,7 @@ export const extendedFiles: readonly string[] = [
     "arm64",
     "containers-page",
     "debian-package",
+    "gateway",
     "image",
     "kubeadm",
     "reproducible",

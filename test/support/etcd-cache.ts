@@ -259,26 +259,46 @@ export const alertsProgram = (): Promise<string | null> =>
 export const kubernetesObjectsProgram = (): Promise<string | null> =>
   goProgram("kubernetes-objects", join(packageRoot, "test", "e2e", "console", "kubernetes-objects"), fastCompileFlags);
 
-/** A package in another Go module whose tests are to be run. */
+/** Replaces all occurrences of a text, of which there must be one, in a Go file or in the files of a directory. */
+type Edit = readonly [path: string, from: string, to: string];
+
+/** A package in another Go module whose tests are to be run. Paths are relative to that module. */
 interface GoTestPackage {
   readonly module: string;
-  /** Path of the package within the module. */
   readonly package: string;
   readonly flags: readonly string[];
-  /** Patches the copy of the module in the directory `module`. `source` is the directory with our own files. */
-  readonly patch: (module: string, source: string) => Promise<void>;
+  /** The destination of each of our own directories that is copied into the module. */
+  readonly additions: Readonly<Record<string, string>>;
+  readonly edits: readonly Edit[];
 }
+
+const applyEdit = async (module: string, [path, from, to]: Edit): Promise<void> => {
+  const names = path.endsWith(".go") ? [""] : await readdir(join(module, path));
+  let isFound = false;
+  for (const file of names.map((name) => join(module, path, name))) {
+    const text = await readFile(file, "utf8");
+    isFound ||= text.includes(from);
+    await writeFile(file, text.replaceAll(from, to));
+  }
+  if (!isFound) throw new Error(`${path} does not contain: ${from}`);
+};
+
+/** Returns a part of the cache key, so that changed edits cause a new build. */
+const hashOf = (tests: GoTestPackage): string =>
+  createHash("sha256").update(JSON.stringify(tests)).digest("hex").slice(0, 8);
 
 /** Builds a patched copy of another module's tests as a program. Returns its path, or null if Go is missing. */
 const goTestProgram = (name: string, source: string, tests: GoTestPackage): Promise<string | null> =>
-  cachedGoProgram(name, source, async (work, target) => {
+  cachedGoProgram(`${name}-${hashOf(tests)}`, source, async (work, target) => {
     await go(["mod", "download", tests.module], work);
     const { stdout } = await run("go", ["list", "-m", "-f", "{{.Dir}}", tests.module], { cwd: work, env: goEnv() });
     // Work on a copy, because Go's module cache is read-only and must not be modified.
     const copy = join(work, "module");
     await cp(stdout.trim(), copy, { recursive: true });
     await run("chmod", ["-R", "u+w", copy]);
-    await tests.patch(copy, work);
+    for (const [from, to] of Object.entries(tests.additions))
+      await cp(join(work, from), join(copy, to), { recursive: true });
+    for (const edit of tests.edits) await applyEdit(copy, edit);
     await go(["mod", "edit", `-replace=${tests.module}=./module`], work);
     await go(["test", "-c", "-vet=off", ...tests.flags, "-o", target, `${tests.module}/${tests.package}`], work);
   });
@@ -292,22 +312,16 @@ export const apiserverTests = (part: "storage" | "factory"): Promise<string | nu
     module: "k8s.io/apiserver",
     package: part === "storage" ? "pkg/storage/etcd3" : "pkg/storage/storagebackend/factory",
     flags: fastCompileFlags,
-    patch: async (module, source) => {
-      await cp(join(source, "testserver/test_server.go"), join(module, "pkg/storage/etcd3/testserver/test_server.go"));
-      const own = "factory/secure_cluster_test.go";
-      await cp(join(source, own), join(module, "pkg/storage/storagebackend", own));
-    },
+    additions: { testserver: "pkg/storage/etcd3/testserver", factory: "pkg/storage/storagebackend/factory" },
+    edits: [
+      // TestCompact waits only 100 ms for each cycle of the compactor, which makes up to two calls.
+      [
+        "pkg/storage/etcd3/compact_test.go",
+        "waitTimeout; {\n\t\tif clock.HasWaiters()",
+        "time.Minute; {\n\t\tif clock.HasWaiters()",
+      ],
+    ],
   });
-
-/** Applies text replacements to a file. Each search string must occur exactly once. */
-const edit = async (path: string, ...changes: readonly (readonly [string, string])[]): Promise<void> => {
-  let text = await readFile(path, "utf8");
-  for (const [from, to] of changes) {
-    if (text.split(from).length !== 2) throw new Error(`${path} must contain exactly one occurrence of: ${from}`);
-    text = text.replace(from, to);
-  }
-  await writeFile(path, text);
-};
 
 /** Returns the path of a file or directory in one of etcd's Go modules, downloading the module if needed. */
 const inEtcdModule = async (module: string, path: string): Promise<string> => {
@@ -324,32 +338,26 @@ export const etcdTestFixtures = (): Promise<string> => inEtcdModule("tests", "fi
 export const etcdctlGuide = async (): Promise<string> =>
   (await hasGo()) ? readFile(await inEtcdModule("etcdctl", "README.md"), "utf8") : "";
 
-/**
- * Patches etcd's robustness tests. Lets their checker read the WAL of etcd-ts, disables the failpoints inside the
- * program, always mixes two server binaries if there are two, and keeps a slow machine from failing the tests.
- */
-const editRobustness = async (dir: string, source: string): Promise<void> => {
-  await cp(join(source, "robustness"), dir, { recursive: true });
-  await edit(join(dir, "failpoint", "network.go"), ["return waitTillSnapshot(", "return fallBehind("]);
-  await edit(join(dir, "report", "wal.go"), [":= ReadWAL(lg, dir)", ":= readAnyWAL(lg, dir)"]);
-  await edit(join(dir, "main_test.go"), ["panicked := true", "defer report.KeepSegments(c)()\npanicked := true"]);
-  const scenarios = join(dir, "scenarios", "scenarios.go");
-  const text = await readFile(scenarios, "utf8");
-  await writeFile(scenarios, text.replaceAll("WithGoFailEnabled(true)", "WithGoFailEnabled(false)"));
-  await edit(scenarios, ["Weight: 60}", "Weight: 0}"]);
-  await edit(join(dir, "traffic", "traffic.go"), ['t.Errorf("Requiring minimal', 't.Logf("Requiring minimal']);
-};
-
-/**
- * Raises the tests' 10-second timeout to a minute. It includes starting the members, which takes longer on a busy
- * machine.
- */
-const extendTimeouts = async (dir: string): Promise<void> => {
-  for (const name of await readdir(dir)) {
-    const text = await readFile(join(dir, name), "utf8");
-    await writeFile(join(dir, name), text.replaceAll("(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)"));
-  }
-};
+const etcdTestEdits = {
+  e2e: [],
+  // This timeout includes starting the members, which takes longer on a busy machine.
+  common: [["common", "(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)"]],
+  robustness: [
+    // These four call our files in test/e2e/etcd-tests/.
+    ["framework/e2e/etcd_process.go", "<-ep.proxy.Ready():", "<-ep.proxy.Ready(): go discardErrors(ep.proxy)"],
+    ["robustness/failpoint/network.go", "return waitTillSnapshot(", "return fallBehind("],
+    ["robustness/report/wal.go", ":= ReadWAL(lg, dir)", ":= readAnyWAL(lg, dir)"],
+    ["robustness/main_test.go", "panicked := true", "defer report.KeepSegments(c)()\npanicked := true"],
+    // Neither server is built with etcd's internal failpoints.
+    ["robustness/scenarios/scenarios.go", "WithGoFailEnabled(true)", "WithGoFailEnabled(false)"],
+    // If there are two server binaries, every cluster mixes them.
+    ["robustness/scenarios/scenarios.go", "Weight: 60}", "Weight: 0}"],
+    // If a MemberAdd takes effect after this timeout, all further attempts fail.
+    ["robustness/failpoint/cluster.go", "WithTimeout(ctx, time.Second)", "WithTimeout(ctx, 15*time.Second)"],
+    // A low request rate is not a failure.
+    ["robustness/traffic/traffic.go", 't.Errorf("Requiring minimal', 't.Logf("Requiring minimal'],
+  ],
+} as const satisfies Record<string, readonly Edit[]>;
 
 /**
  * Builds one of etcd's own test suites that run a server binary: its command and feature tests (e2e), those that it
@@ -361,8 +369,6 @@ export const etcdTests = (name: "e2e" | "common" | "robustness"): Promise<string
     module: "go.etcd.io/etcd/tests/v3",
     package: name,
     flags: [...buildFlags, "-tags=e2e"],
-    patch: async (module, source) => {
-      if (name === "robustness") await editRobustness(join(module, name), source);
-      if (name === "common") await extendTimeouts(join(module, name));
-    },
+    additions: name === "robustness" ? { framework: "framework", robustness: "robustness" } : {},
+    edits: etcdTestEdits[name],
   });

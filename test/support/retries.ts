@@ -27,7 +27,7 @@ const crash = /\bpanic: |fatal error: |"level": ?"(fatal|panic)"|signal: (segmen
 /** A failed comparison of testify or go-cmp. */
 const wrongResult = /^\s+Error: +\t(?!Received unexpected error|Condition never satisfied)|-want.*\+got/m;
 /** The messages of time limits that the tests of etcd and Kubernetes set, besides those of `timeLimit`. */
-const goTimeLimit = /Condition never satisfied|over allowed threshold|took too long|time out after|No waiters/;
+const goTimeLimit = /Condition never satisfied|over allowed threshold|took too long|time out after/;
 
 /** Returns a Go test's output without the log output of its clients and servers. */
 export const messagesOfGoTest = (output: string): string => output.replace(/^.*(logger\.go:\d+:|\(\d+\): ).*\n/gm, "");
