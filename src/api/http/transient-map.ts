@@ -5,8 +5,18 @@
  * frees that only in a full collection. Until then they survive every minor collection, together with their buffers.
  * Here, an old table retains only empty cells.
  */
+
+/** A class, because V8 would learn to allocate an object literal in the old generation, and its value with it. */
+class Cell<Value> {
+  value: Value | undefined;
+
+  constructor(value: Value) {
+    this.value = value;
+  }
+}
+
 export class TransientMap<Key, Value> {
-  readonly #cells = new Map<Key, { value: Value | undefined }>();
+  readonly #cells = new Map<Key, Cell<Value>>();
 
   get size(): number {
     return this.#cells.size;
@@ -25,7 +35,7 @@ export class TransientMap<Key, Value> {
   }
 
   set(key: Key, value: Value): void {
-    this.#cells.set(key, { value });
+    this.#cells.set(key, new Cell(value));
   }
 
   delete(key: Key): void {
