@@ -36,11 +36,14 @@ const titles: Readonly<Record<string, string>> = {
   put: "put of 256 bytes",
 };
 
-/** For the loads whose busiest thread runs JavaScript. Each thread of the JSON gateway optimizes its own code. */
+/**
+ * For the loads whose busiest thread runs JavaScript. Each of up to eight threads of the JSON gateway optimizes its own
+ * code, which takes it nearly 20,000 gets.
+ */
 const warmupOperationsMin: Readonly<Record<string, number>> = {
   get: 150_000,
   prefix: 40_000,
-  "json-get": 80_000,
+  "json-get": 200_000,
   "json-list": 1_000,
   update: 40_000,
   put: 100_000,
