@@ -97,7 +97,11 @@ export class GaplessScan {
   scan(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor, end: number): number {
     const finder = new GapFinder(this.#stores, position, visitor);
     const visited = this.#stores.scan(position, limits, finder, end);
-    if (visited === 0) finder.reach(end, 0);
+    if (visited === 0) {
+      // The key that ended the scan may be corrupt, and really precede `end`. Reading its record verifies it.
+      this.#stores.scan({ ...position }, { records: 1, bytes: Infinity }, { visit() {} }, Infinity);
+      finder.reach(end, 0);
+    }
     for (const gap of finder.gaps) {
       if (this.#wasWritten(gap)) continue;
       this.#writtenGaps = this.#findWrittenGaps(end);

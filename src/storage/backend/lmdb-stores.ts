@@ -356,7 +356,7 @@ export class LmdbStores {
   scan(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor, end: number): number {
     const { key, decoder } = this;
     const start = { main: position.main, sub: position.sub, tombstone: false };
-    const stop = { main: Math.min(end, Number.MAX_SAFE_INTEGER), sub: 0, tombstone: false };
+    const stop = end > Number.MAX_SAFE_INTEGER ? undefined : { main: end, sub: 0, tombstone: false };
     let records = 0;
     let bytes = 0;
     decoder.visitor = visitor;
