@@ -14,6 +14,8 @@ pub const HEADER_BYTES: usize = 24;
 const META_BYTES: usize = 160;
 pub const NODE_BYTES: usize = 8;
 pub const TREE_BYTES: usize = 48;
+/// Maximum depth of an LMDB tree.
+pub const DEPTH_MAX: u16 = 32;
 const META_FLAG: u16 = 0x08;
 const MAGIC: u32 = 0xbeef_c0de;
 const VERSION: u16 = 2;
@@ -35,8 +37,8 @@ const OVERFLOW_REF_BYTES: usize = 24;
 const PAGE_FLAGS: u16 = 0xc06f;
 /// Meta page flags that we never set: encryption, and duplicate or reversed keys in the tree of free pages.
 const FOREIGN_META_FLAGS: u16 = 0x2076;
-/// Transaction IDs are keys in the tree of free pages, and must stay below those of its bitmap.
-const TRANSACTION_MAX: u64 = 1 << 61;
+/// Transaction IDs must stay exact as JavaScript numbers, and below the keys of the bitmap in the tree of free pages.
+const TRANSACTION_MAX: u64 = 1 << 52;
 
 /// A tree's descriptor (`MDB_db`): its root page and statistics.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,14 +3,12 @@
 //! A prefetch uses `pread` and holds no transaction. If LMDB writes concurrently, it may follow a stale pointer, and
 //! then it gives up. The data that it reads is never used.
 
-use super::page::{HEADER_BYTES, Kind, Meta, Page, Tree, ValueLocation};
+use super::page::{DEPTH_MAX, HEADER_BYTES, Kind, Meta, Page, Tree, ValueLocation};
 use super::records::{KEY_BUCKET_NAME, Revision, first_greater, key_of};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// Maximum depth of an LMDB tree.
-const LEVELS_MAX: u16 = 32;
 /// Maximum number of bytes to prefetch of a value on overflow pages.
 const VALUE_BYTES_MAX: usize = 16 << 20;
 const CHUNK_BYTES: usize = 128 << 10;
@@ -40,7 +38,7 @@ impl Prefetch {
         let tree = pages.bucket(&meta.main)?;
         let (main, key) = (self.revision.0, key_of(self.revision));
         let mut number = tree.root?;
-        for _ in 1..tree.depth.min(LEVELS_MAX) {
+        for _ in 1..tree.depth.min(DEPTH_MAX) {
             let branch = pages.page(number, Kind::Branch)?;
             let next = first_greater(&branch, main, &key, 1).ok()?;
             number = branch.node(next - 1).ok()?.child();

@@ -6,7 +6,7 @@
 
 use super::digest::{Digest, StoredDigests};
 use super::mmap::Mmap;
-use super::page::{HEADER_BYTES, Kind, Meta, Node, Page, Tree, ValueLocation};
+use super::page::{DEPTH_MAX, HEADER_BYTES, Kind, Meta, Node, Page, Tree, ValueLocation};
 use super::{LmdbError, Prefetch, checked_value, compression, corrupt};
 use crate::sync::lock;
 use std::fs::File;
@@ -87,7 +87,8 @@ impl RecordFile {
         let meta = Meta::newest(&self.file)?;
         let length = (meta.last_page as usize)
             .checked_add(1)
-            .and_then(|pages| pages.checked_mul(meta.page_bytes));
+            .and_then(|pages| pages.checked_mul(meta.page_bytes))
+            .filter(|&length| length <= usize::MAX / 2);
         let Some(length) = length else {
             return corrupt(format!("invalid last page number {}", meta.last_page));
         };
@@ -433,10 +434,11 @@ impl LeafCursor {
 
 impl Pages {
     fn bucket(&self, main: &Tree, wanted_name: &[u8]) -> Result<Option<Tree>, LmdbError> {
+        check_depth(main)?;
         let mut tree = None;
         self.visit_tree(main, &mut |name, location| {
             if let (true, ValueLocation::Tree(bytes)) = (name == wanted_name, location) {
-                tree = Some(Tree::read(bytes));
+                check_depth(tree.insert(Tree::read(bytes)))?;
             }
             Ok(tree.is_none())
         })?;
@@ -547,6 +549,14 @@ impl Pages {
         }
         Ok(true)
     }
+}
+
+/// Rejects an impossible depth. Only the depth ends a descent through corrupt branches that form a cycle.
+fn check_depth(tree: &Tree) -> Result<(), LmdbError> {
+    if tree.depth > DEPTH_MAX {
+        return corrupt(format!("a tree has the invalid depth {}", tree.depth));
+    }
+    Ok(())
 }
 
 /// Finds the leaf of a record. Caches the last result, because consecutive revisions are usually on the same leaf.

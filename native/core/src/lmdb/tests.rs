@@ -102,7 +102,7 @@ fn meta_page(transaction: u64, last_page: u64, is_flushed: bool) -> [u8; 160] {
 }
 
 #[test]
-fn accepts_a_meta_page_persisted_before_the_new_file_length() {
+fn accepts_a_meta_page_persisted_before_the_new_file_length_but_no_huge_transaction() {
     let path = std::env::temp_dir().join(format!("meta-pages-{}", std::process::id()));
     let file = File::options()
         .read(true)
@@ -123,4 +123,44 @@ fn accepts_a_meta_page_persisted_before_the_new_file_length() {
     }
     let chosen = Meta::choose(&file).expect("the last flushed state is valid");
     assert_eq!((chosen.transaction, chosen.last_page), (7, 9));
+
+    file.write_all_at(&meta_page(1 << 53, 9, true), 2048)
+        .expect("the disk has space");
+    Meta::choose(&file).expect_err("JavaScript cannot count on from this transaction");
+}
+
+/// Returns the error from opening the records of a file with these meta pages, whose page 2 is its own only child.
+fn error_of_records(name: &str, meta: &[u8]) -> String {
+    let mut bytes = vec![0; 3 * 4096];
+    for at in [0, 4096] {
+        bytes[at..at + meta.len()].copy_from_slice(meta);
+    }
+    // The page's number, kind and free space bounds, the offset of its node, and the node's child.
+    for (at, byte) in [(0, 2), (18, 1), (20, 2), (22, 8), (24, 8), (32, 2)] {
+        bytes[2 * 4096 + at] = byte;
+    }
+    let path = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
+    std::fs::write(&path, bytes).expect("the disk has space");
+    let file = RecordFile::open(&path).expect("the file exists");
+    std::fs::remove_file(&path).expect("the file exists");
+    file.newest().err().expect("an error").to_string()
+}
+
+#[test]
+fn a_cycle_in_a_tree_with_a_corrupt_depth_does_not_overflow_the_stack() {
+    let mut meta = meta_page(1, 2, true);
+    meta[102..104].fill(0xff);
+    meta[136..144].copy_from_slice(&2_u64.to_le_bytes());
+    assert_eq!(
+        error_of_records("cycle", &meta),
+        "file is corrupt: a tree has the invalid depth 65535"
+    );
+}
+
+#[test]
+fn a_last_page_whose_mapping_size_overflows_is_corrupt() {
+    assert_eq!(
+        error_of_records("last-page", &meta_page(1, 1 << 51, true)),
+        "file is corrupt: invalid last page number 2251799813685248"
+    );
 }

@@ -2,15 +2,15 @@
 //! be on the free list.
 
 use super::digest::Digest;
-use super::page::{HEADER_BYTES, INTEGER_KEY, Kind, Meta, Node, Page, Tree, Value, ValueLocation};
+use super::page::{
+    DEPTH_MAX, HEADER_BYTES, INTEGER_KEY, Kind, Meta, Node, Page, Tree, Value, ValueLocation,
+};
 use super::{LmdbError, corrupt};
 use crate::little_endian::u64_at;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::thread;
 
-/// Maximum depth of an LMDB tree.
-const DEPTH_MAX: u16 = 32;
 /// Flag that lmdb-js sets on trees that use its own key comparison, which is bytewise.
 const TREE_FLAGS: u16 = 0x100;
 
