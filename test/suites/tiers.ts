@@ -119,6 +119,7 @@ export const extendedFiles: readonly string[] = [
   ]),
   ...inDirectory("test/e2e/power-loss", ["single-member", "under-load", "volatile-disk"]),
   "test/fuzz/tls",
+  ...inDirectory("test/e2e/native", ["fuzz", "sanitizers", "warnings"]),
   // Files that start many processes.
   ...inDirectory("test/e2e", [
     "audit-coverage",
@@ -181,6 +182,8 @@ export const longFiles: readonly string[] = [
   // Limits: http2-misuse, slow-readers, watch-burst and tls.
   ...inDirectory("test/e2e", ["cluster/many-watches", "hostile-clients", "resource-limits"]),
   "test/fuzz/tls",
+  // Native code: large/free-space and http-hostile.
+  ...inDirectory("test/e2e/native", ["fuzz", "sanitizers"]),
   // Kubernetes and monitoring: apiserver and metrics.
   ...inDirectory("test/e2e", ["alerts", "kubernetes-incidents", "kubernetes-namespace", "kubernetes-split"]),
   // Tools: own-etcdctl, console/page, tools/doctor-member and tools/revert.

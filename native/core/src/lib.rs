@@ -13,8 +13,12 @@
 //!
 //! This crate does not depend on N-API. The `addon` crate contains the bindings.
 
+#![cfg_attr(all(test, feature = "fuzzing"), no_main)]
+
 pub mod audit;
 pub mod edge;
+#[cfg(all(test, feature = "fuzzing"))]
+mod fuzzing;
 mod little_endian;
 pub mod lmdb;
 pub mod password;

@@ -1,5 +1,6 @@
-//! Bounded waiting for tests, so that a deadlock fails a test instead of hanging the run.
+//! Helpers for tests. Waits are bounded, so that a deadlock fails a test instead of hanging the run.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Far longer than any wait takes, even on a busy machine.
@@ -21,4 +22,16 @@ pub fn wait_for<T>(mut poll: impl FnMut() -> Option<T>) -> T {
 #[track_caller]
 pub fn wait_until(mut is_done: impl FnMut() -> bool) {
     wait_for(|| is_done().then_some(()));
+}
+
+/// Maximum size of a saved input. Longer ones would slow the fuzzer down.
+pub const FUZZ_INPUT_BYTES_MAX: usize = 5000;
+
+/// Adds an input to the corpus of a fuzz target, if `FUZZ_CORPUS` names a directory (see `fuzzing.rs`).
+pub fn save_fuzz_input(target: &str, input: &[u8]) {
+    if let Some(corpus) = std::env::var_os("FUZZ_CORPUS") {
+        let input = &input[..input.len().min(FUZZ_INPUT_BYTES_MAX)];
+        let name = format!("{target}/{:08x}", crc32c::crc32c(input));
+        std::fs::write(Path::new(&corpus).join(name), input).expect("the directory exists");
+    }
 }

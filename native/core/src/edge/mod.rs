@@ -31,6 +31,8 @@ mod calls;
 mod channel;
 mod counters;
 mod doorbell;
+#[cfg(all(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod gateway;
 mod http1;
 mod http2;

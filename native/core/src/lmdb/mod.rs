@@ -26,6 +26,8 @@ mod bulk_load;
 pub mod compression;
 mod crc;
 mod digest;
+#[cfg(all(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod mmap;
 mod page;
 mod page_runs;

@@ -28,6 +28,8 @@ mod aligned;
 mod codec;
 mod disk;
 mod error;
+#[cfg(all(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod log;
 mod new_segment;
 mod preallocate;

@@ -175,6 +175,7 @@ mod tests {
     use super::*;
 
     fn consume(body: &mut Body, bytes: &[u8]) -> Result<(usize, Vec<u8>), Malformed> {
+        crate::testing::save_fuzz_input("http1", bytes);
         let mut data = Vec::new();
         let count = body.consume(bytes, |chunk| data.extend_from_slice(chunk))?;
         Ok((count, data))

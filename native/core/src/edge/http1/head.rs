@@ -378,6 +378,7 @@ mod tests {
     use super::*;
 
     fn forwarded(text: &str) -> (String, Body) {
+        crate::testing::save_fuzz_input("http1", text.as_bytes());
         let request = parse_request(text.as_bytes()).expect("well-formed");
         (String::from_utf8(request.head).expect("text"), request.body)
     }

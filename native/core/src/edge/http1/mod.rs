@@ -8,7 +8,7 @@
 //! Invariant: the HTTP server receives only complete, well-formed request heads, and one request at a time per
 //! connection.
 
-mod body;
+pub(super) mod body;
 pub(super) mod head;
 pub(super) mod response;
 pub(super) mod splice;

@@ -284,6 +284,7 @@ mod tests {
     }
 
     fn decode(decoder: &mut Decoder, text: &str) -> Result<Vec<String>, DecodeError> {
+        crate::testing::save_fuzz_input("hpack", &hex(text));
         let mut list = List::default();
         decoder.decode(&hex(text), &mut list).map(|()| list.0)
     }

@@ -61,6 +61,7 @@ impl Harness {
 
     /// Sends `text` from the client.
     fn client_send(&mut self, text: &str) -> Step {
+        crate::testing::save_fuzz_input("http1", text.as_bytes());
         let mut rest = text.as_bytes();
         loop {
             match self.client.write(rest) {
@@ -82,6 +83,7 @@ impl Harness {
 
     /// Sends `text` from the HTTP server.
     fn server_send(&mut self, text: &str) -> Step {
+        crate::testing::save_fuzz_input("http1", text.as_bytes());
         let server = self.server.as_mut().expect("connected");
         server
             .write_all(text.as_bytes())

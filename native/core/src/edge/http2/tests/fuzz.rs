@@ -2,11 +2,11 @@
 
 use super::{Harness, PUT, SNAPSHOT, WATCH, framed, head};
 use crate::edge::batch::reply_kind;
-use crate::edge::wire::frame::{flag, kind};
+use crate::edge::wire::frame::{Fatal, flag, kind};
 use crate::xorshift::xorshift;
 
 /// A small deterministic pseudorandom number generator (xorshift).
-struct Random(u64);
+pub struct Random(pub u64);
 
 impl Random {
     fn next(&mut self, below: usize) -> usize {
@@ -90,53 +90,67 @@ fn random_reply(harness: &mut Harness, random: &mut Random, known: &mut Vec<u32>
     }
 }
 
+pub fn harness_with_low_limits() -> Harness {
+    Harness::new(|limits| {
+        limits.in_flight_max = 6;
+        limits.pending_bytes_max = 200_000;
+        limits.stream_window = 40_000;
+        limits.granted_bytes_max = 150_000;
+        limits.assembly_bytes_max = 600_000;
+    })
+}
+
+/// Delivers the client's frames, replies to one of the `known` calls, lets time pass and checks the invariants.
+pub fn serve(
+    harness: &mut Harness,
+    random: &mut Random,
+    known: &mut Vec<u32>,
+) -> Result<(), Fatal> {
+    let sent = std::mem::take(&mut harness.sent);
+    let received = harness.connection.receive(&sent, &mut harness.context);
+    let consumed = received.inspect_err(|_| assert_eq!(harness.context.calls.live(), 0))?;
+    harness.sent.extend_from_slice(&sent[consumed.bytes..]);
+    harness.connection.on_second_tick(&mut harness.context);
+    known.extend(harness.calls());
+    random_reply(harness, random, known);
+    let context = &mut harness.context;
+    while let Some(id) = context.deadlines.pop_due(context.now, &mut context.calls) {
+        harness.connection.expire(id, context);
+    }
+    known.extend(harness.calls());
+    harness.check_invariants();
+    if random.next(3) > 0 {
+        harness.out();
+    }
+    harness.context.now += 3;
+    Ok(())
+}
+
+/// Asserts that a closed connection leaves nothing allocated.
+pub fn close(mut harness: Harness) {
+    harness.connection.cancel_all_calls(&mut harness.context);
+    assert_eq!(harness.context.calls.live(), 0);
+    assert_eq!(harness.context.pending_bytes, 0);
+    assert!(harness.context.orphans.is_empty());
+}
+
 #[test]
 fn invariants_hold_under_random_traffic() {
     for seed in 1..=60u64 {
+        println!("seed {seed}");
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let mut harness = Harness::new(|limits| {
-            limits.in_flight_max = 6;
-            limits.pending_bytes_max = 200_000;
-            limits.stream_window = 40_000;
-            limits.granted_bytes_max = 150_000;
-            limits.assembly_bytes_max = 600_000;
-        });
+        let mut harness = harness_with_low_limits();
         let (mut next_stream, mut known) = (1, Vec::new());
-        for step in 0..2000u64 {
-            harness.context.now = step * 3;
+        for _ in 0..2000 {
             random_frame(&mut harness, &mut random, &mut next_stream);
             if random.next([40, 1000][seed as usize % 2]) == 0 {
                 let at = random.next(harness.sent.len());
                 harness.sent[at] ^= 1 << random.next(8);
             }
-            let sent = std::mem::take(&mut harness.sent);
-            match harness.connection.receive(&sent, &mut harness.context) {
-                Ok(consumed) => harness.sent.extend_from_slice(&sent[consumed.bytes..]),
-                Err(_) => {
-                    assert_eq!(harness.context.calls.live(), 0, "seed {seed}, step {step}");
-                    break;
-                }
-            }
-            harness.connection.on_second_tick(&mut harness.context);
-            known.extend(harness.calls());
-            random_reply(&mut harness, &mut random, &mut known);
-            let now = harness.context.now;
-            while let Some(id) = harness
-                .context
-                .deadlines
-                .pop_due(now, &mut harness.context.calls)
-            {
-                harness.connection.expire(id, &mut harness.context);
-            }
-            known.extend(harness.calls());
-            harness.check_invariants();
-            if random.next(3) > 0 {
-                harness.out();
+            if serve(&mut harness, &mut random, &mut known).is_err() {
+                break;
             }
         }
-        harness.connection.cancel_all_calls(&mut harness.context);
-        assert_eq!(harness.context.calls.live(), 0);
-        assert_eq!(harness.context.pending_bytes, 0);
-        assert!(harness.context.orphans.is_empty());
+        close(harness);
     }
 }

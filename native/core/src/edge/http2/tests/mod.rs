@@ -2,7 +2,7 @@
 //! that writes frames to it.
 
 mod calls;
-mod fuzz;
+pub mod fuzz;
 mod hostile;
 mod limits;
 mod scheduling;
@@ -16,6 +16,7 @@ use crate::edge::http2::connection::Connection;
 use crate::edge::shared::Shared;
 use crate::edge::wire::frame::{self, Fatal, HEADER_BYTES, Header, flag, kind};
 use crate::edge::wire::hpack::{Decoder, Sink};
+use crate::testing::{FUZZ_INPUT_BYTES_MAX, save_fuzz_input};
 
 pub const PUT: &str = "/etcdserverpb.KV/Put";
 pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -47,6 +48,16 @@ pub struct Harness {
     pub context: Context,
     pub connection: Connection,
     pub sent: Vec<u8>,
+    history: History,
+}
+
+/// The first frames that a client has written, which become an input for the fuzzer.
+struct History(Vec<u8>);
+
+impl Drop for History {
+    fn drop(&mut self) {
+        save_fuzz_input("http2", &self.0);
+    }
 }
 
 impl Harness {
@@ -57,14 +68,22 @@ impl Harness {
             context,
             connection,
             sent: Vec::new(),
+            history: History(Vec::new()),
         };
-        frame::put_settings(&mut harness.sent, &[]);
+        harness.frame(kind::SETTINGS, 0, 0, &[]);
         harness
     }
 
     pub fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> &mut Harness {
+        let start = self.sent.len();
         frame::put_header(&mut self.sent, payload.len(), kind, flags, stream);
         self.sent.extend_from_slice(payload);
+        if self.history.0.len() < FUZZ_INPUT_BYTES_MAX {
+            self.history.0.extend_from_slice(&self.sent[start..]);
+            if kind == kind::HEADERS {
+                save_fuzz_input("hpack", payload);
+            }
+        }
         self
     }
 
