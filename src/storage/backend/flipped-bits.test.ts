@@ -3,16 +3,18 @@ import assert from "node:assert/strict";
 import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { chooseSeed } from "../../platform/base/seed.test-support.js";
+import { chooseSeed, chooseSeeds } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 
 const program = fileURLToPath(new URL("flipped-bits.test-support.js", import.meta.url));
-const seed = chooseSeed();
+/** A page of the free list that claims a later transaction fails the commit with MDB_PROBLEM. */
+const regressionSeeds = process.env["LONG"] === "1" ? [1_820_234_413] : [];
 const skip = process.platform !== "linux" && "the crash handler is only available on Linux";
 
 function run(
   dir: string,
   mode: "stopped" | "running",
+  seed: number,
   firstTrial: number,
 ): SpawnSyncReturns<string> & { trial: string } {
   const options = { encoding: "utf8", timeout: 600_000, killSignal: "SIGKILL" } as const;
@@ -21,7 +23,8 @@ function run(
 }
 
 test("a bit that flips while the store is closed fails the verification, or affects no read and no write", (t) => {
-  const { status, trial, stderr } = run(temporaryDirOf(t), "stopped", 0);
+  const seed = chooseSeed();
+  const { status, trial, stderr } = run(temporaryDirOf(t), "stopped", seed, 0);
   assert.equal(status, 0, `seed ${seed}, trial ${trial}: ${stderr}`);
 });
 
@@ -29,14 +32,16 @@ test(
   "a bit that flips while the store is open leads to correct results or an error about the database",
   { skip },
   (t) => {
-    const dir = temporaryDirOf(t);
-    for (let next = 0; ;) {
-      const { status, trial, stderr } = run(dir, "running", next);
-      if (status === 0) return;
-      const explanation = /"fatal".*page.* is corrupt|^commit failed: .*corrupt|^StoreCorruptError: /m;
-      assert.match(stderr, explanation, `seed ${seed}, trial ${trial}: ${stderr}`);
-      assert.notEqual(trial, "", stderr);
-      next = Number.parseInt(trial) + 1;
+    for (const seed of chooseSeeds(1, regressionSeeds)) {
+      const dir = temporaryDirOf(t);
+      for (let next = 0; ;) {
+        const { status, trial, stderr } = run(dir, "running", seed, next);
+        if (status === 0) break;
+        const explanation = /"fatal".*page.* is corrupt|^commit failed: .*corrupt|^StoreCorruptError: /m;
+        assert.match(stderr, explanation, `seed ${seed}, trial ${trial}: ${stderr}`);
+        assert.notEqual(trial, "", stderr);
+        next = Number.parseInt(trial) + 1;
+      }
     }
   },
 );

@@ -82,6 +82,7 @@ const lmdbErrors: Readonly<Record<number, string>> = {
   [-30784]: "MDB_INCOMPATIBLE: the file is corrupt",
   [-30782]: "MDB_BAD_TXN: a page could not be changed, probably because the file is corrupt",
   [-30781]: "MDB_BAD_VALSIZE",
+  [-30779]: "MDB_PROBLEM: a page is in an unexpected state, probably because the file is corrupt",
 };
 
 /** Advice for the system errors that an operator can fix. */
