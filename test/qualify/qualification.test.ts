@@ -31,10 +31,10 @@ describe("the table", () => {
     );
   });
 
-  test("gives the release's programs to the tests with real processes", () => {
+  test("gives the release's programs to the tests with real processes, except those that instrument their own build", () => {
     const files = ["e2e", "conformance", "gateway", "fuzz"].flatMap((name) => testFiles(`test/${name}`));
     const onRelease = suites.filter(({ env }) => env?.["PROGRAMS"] === "/build/programs");
-    assert.deepEqual(unassignedFiles(onRelease, files), []);
+    assert.deepEqual(unassignedFiles(onRelease, files), testFiles("test/e2e/native"));
   });
 
   test("names only tests and scripts that exist", () => {

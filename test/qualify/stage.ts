@@ -37,7 +37,7 @@ interface Context {
 /** Variables that shorten a test or change its subject. A stage does not inherit them from the caller. */
 const testVariables = [
   ...["ALERTS", "BUNDLED_NODE", "HTTP_SERVER", "MEMBER_CORES", "OURS", "PROGRAMS", "RELEASE", "UPDATE"],
-  ...["FUZZ_ATTACKS", "FUZZ_ROUNDS", "KILLS", "MINUTES", "OPERATIONS", "ROUNDS", "STEPS"],
+  ...["FUZZ_ATTACKS", "FUZZ_ROUNDS", "FUZZ_SECONDS", "KILLS", "MINUTES", "OPERATIONS", "ROUNDS", "STEPS"],
   ...["RAFT_SEED", "RAFT_SEEDS", "SEEDS", "SIMULATION_SEEDS"],
 ];
 

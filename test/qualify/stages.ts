@@ -63,6 +63,9 @@ export const stages: readonly Stage[] = [
     ],
   },
   { name: "mutants", minutes: 22, isSourceOnly: true, parts: () => [halfOfMutants(0), halfOfMutants(1)] },
+  { name: "sanitizers", minutes: 12, isSourceOnly: true, parts: () => [e2e("native/")] },
+  { name: "fuzzers", minutes: 8, isSourceOnly: true, parts: () => [e2e("native/fuzz.")] },
+  { name: "robustness", minutes: 6, parts: () => [e2e("alone/")] },
   {
     name: "conformance",
     minutes: 25,
@@ -88,7 +91,7 @@ export const stages: readonly Stage[] = [
   { name: "clusters", minutes: 17, needs: ["strace"], parts: () => [e2e("cluster/")] },
   {
     name: "faults",
-    minutes: 13,
+    minutes: 20,
     needs: ["strace"],
     parts: () => [e2e("power-loss/", "patroni/", "cluster/rolling-upgrades.")],
   },
