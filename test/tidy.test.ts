@@ -217,6 +217,7 @@ const examples: Readonly<Record<string, Example>> = {
     rule: rules.testSettingFindings,
     bad: [
       file("src/low/a.test.ts", 'Number(process.env["SEED"] ?? 1)'),
+      file("test/a.ts", 'etcd.includes("/dist/")'),
       file("test/a.ts", "const { SEED, LONG } = process.env;"),
       file("test/a.ts", 'join(packageRoot, "dist", "bin", "etcdctl")'),
     ],

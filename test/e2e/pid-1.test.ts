@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { TestContext } from "node:test";
-import { freePorts, Member, optionsWithFixedIds, temporaryDir, testWithBoth } from "../support/index.js";
+import { freePorts, Member, optionsWithFixedIds, ourBinaries, temporaryDir, testWithBoth } from "../support/index.js";
 
 const asRoot = process.getuid?.() === 0 ? [] : ["--map-root-user"];
 const asInit = ["unshare", ...asRoot, "--pid", "--fork", "--mount-proc", "--kill-child"];
@@ -36,7 +36,7 @@ testWithBoth(
       const member = await launch(t, etcd, []);
       await member.ready();
       // etcd installs its handlers just before it logs this line.
-      if (!etcd.includes("/dist/")) await member.waitForLog("notifying init daemon");
+      if (etcd !== ourBinaries.etcd) await member.waitForLog("notifying init daemon");
       assert.equal(await exitCodeAfter(member, signal), code, signal);
     }
   },

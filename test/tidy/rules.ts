@@ -147,7 +147,11 @@ const testSettings: readonly (readonly [pattern: RegExp, owner: string, advice: 
     "src/platform/base/seed.test-support.ts",
     "reads SEED: call chooseSeed",
   ],
-  [/packageRoot(\(\))?, "dist(", "|\/)bin\b/, "test/support/programs.ts", "names dist/bin: use ourBinaries"],
+  [
+    /packageRoot(\(\))?, "dist(", "|\/)bin\b|includes\("\/dist\//,
+    "test/support/programs.ts",
+    "names dist/bin: use ourBinaries",
+  ],
 ];
 
 /** The qualification gives every test a new seed and the programs of a release, so no test may choose its own. */
