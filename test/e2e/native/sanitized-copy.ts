@@ -66,7 +66,7 @@ export async function runSanitized(
   const runtime = (await run("gcc", ["-print-file-name=libasan.so"])).stdout.trim();
   const [node, log] = [join(directory, "node"), `log_path=${join(directory, "report")}`];
   // Node.js does not free its memory at exit.
-  const variables = `LD_PRELOAD='${runtime}' ASAN_OPTIONS='${log}:detect_leaks=0' UBSAN_OPTIONS='${log}'`;
+  const variables = `LD_PRELOAD='${runtime}' ASAN_OPTIONS='${log}-asan:detect_leaks=0' UBSAN_OPTIONS='${log}-ubsan'`;
   writeFileSync(node, `#!/bin/sh\n${variables} exec '${process.execPath}' "$@"\n`, { mode: 0o755 });
   // These would select other programs than the copy's, or other tests.
   const unset = ["OURS", "PROGRAMS", "RELEASE", "BUNDLED_NODE", "MEMBER_NODE_VERSION", "LONG", "NODE_TEST_CONTEXT"];
