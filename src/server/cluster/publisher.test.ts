@@ -124,6 +124,13 @@ test("clears the previous run's disk NOSPACE alarm once it is applied, if there 
   assert.equal(shortage.isSet, false);
 });
 
+test("clears the previous run's alarm although it is committed after this run's attributes", () => {
+  const { publisher, actions } = createHarness("3.7.0", { isSet: true });
+  publisher.membersChanged([self]);
+  for (const isRaised of [false, true]) publisher.updateDiskAlarm({ low: false, isRaised, isOverQuota: false });
+  assert.deepEqual(actions(), [2]);
+});
+
 test("attributes an alarm found at startup to the disk only if the quota does not explain it", () => {
   const disk = createHarness();
   disk.publisher.updateDiskAlarm({ low: true, isRaised: true, isOverQuota: false });

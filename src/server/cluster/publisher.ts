@@ -58,12 +58,16 @@ export class Publisher {
    * after it.
    */
   #isRaising = false;
-  /** Whether an alarm was proposed for the disk, and has not been seen since. It may wait for a quorum for any time. */
-  #isAlarmPending = false;
+  /**
+   * Whether an alarm was proposed for the disk, and has not been seen since. It may wait for a quorum for any time, also
+   * at a peer while this member restarts.
+   */
+  #isAlarmPending: boolean;
 
   constructor(options: PublisherOptions, clusterVersion: string | null) {
     this.#options = options;
     this.#shortage = options.shortage ?? { isSet: false };
+    this.#isAlarmPending = this.#shortage.isSet;
     this.published = new Promise((resolve) => {
       this.#resolvePublished = resolve;
     });
