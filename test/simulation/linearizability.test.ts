@@ -258,3 +258,14 @@ test("a transaction over two keys is atomic", () => {
   assert.equal(kvResult(both, seen("1", "1")), "linearizable");
   assert.equal(kvResult(both, seen("1", null)), "violation");
 });
+
+test("many equal calls without a response do not exhaust the search", () => {
+  const counter = {
+    initial: 0,
+    step: (count: number, op: number | "add") => (op === "add" ? count + 1 : op === count ? count : null),
+    key: String,
+  };
+  const additions = Array.from({ length: 40 }, (_, begin) => ({ op: "add" as const, begin, end: Infinity }));
+  const results = [40, 41].map((op) => checkLinearizable(counter, [...additions, { op, begin: 50, end: 51 }]).result);
+  assert.deepEqual(results, ["linearizable", "violation"]);
+});

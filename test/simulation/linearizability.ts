@@ -6,6 +6,7 @@
  *
  * A call with an unknown outcome has no end. It may have taken effect at any time after its start, or never.
  */
+import { isDeepStrictEqual } from "node:util";
 
 /** A sequential specification: the state, and the effect of a call on it. */
 export interface Model<State, Op> {
@@ -47,6 +48,8 @@ class Search<State, Op> {
   readonly #calls: readonly Call<Op>[];
   /** Number of calls with a known outcome. */
   readonly #knownCount: number;
+  /** For each call with an unknown outcome, the last such call before it with an equal operation, if there is one. */
+  readonly #previousEqual = new Map<number, number>();
   readonly #done: Uint8Array;
   #doneKnown = 0;
   /** All completed calls before this index are already linearized. */
@@ -63,6 +66,10 @@ class Search<State, Op> {
     this.#knownCount = known.length;
     this.#calls = [...known, ...byBegin.filter(({ end }) => end === Infinity)];
     this.#done = new Uint8Array(this.#calls.length);
+    for (let i = known.length; i < calls.length; i++) {
+      for (let j = known.length; j < i; j++)
+        if (isDeepStrictEqual(this.#calls[i]!.op, this.#calls[j]!.op)) this.#previousEqual.set(i, j);
+    }
   }
 
   run(): Verdict<Op> {
@@ -108,7 +115,9 @@ class Search<State, Op> {
       candidates.push(i);
     }
     for (let i = this.#knownCount; i < calls.length && calls[i]!.begin <= firstEnd; i++) {
-      if (this.#done[i] === 0) candidates.push(i);
+      // Equal calls without an end are interchangeable, so only their order of starting is tried.
+      const previous = this.#previousEqual.get(i);
+      if (this.#done[i] === 0 && (previous === undefined || this.#done[previous] === 1)) candidates.push(i);
     }
     return candidates.filter((i) => calls[i]!.begin <= firstEnd).sort((a, b) => compareEnds(calls[a]!, calls[b]!));
   }
