@@ -146,7 +146,7 @@ test("does not raise this member's NOSPACE while it is active, but does despite 
     assert.equal(harness.exceeds(RequestField.Put, put(1)), true);
     await harness.disk.leave(0);
     assert.equal(harness.raised, raised);
-    assert.deepEqual(harness.diskStates, [{ low: true, isRaised: raised === 0, isOverQuota: true }]);
+    assert.deepEqual(harness.diskStates, [{ low: true, isRaised: raised === 0, isBehind: false, isOverQuota: true }]);
   }
   // Disarmed while the file is still too large: the next write raises it again.
   const harness = new Harness("10", 20, [{ memberId: 1n, alarm: noSpace }]);
@@ -203,7 +203,7 @@ test("a member without space for the leader's entries clears an alarm that it ha
   await harness.disk.leave(0);
   harness.withdrawal.isQuorumFull = false;
   harness.guard.tick();
-  assert.deepEqual(harness.diskStates.at(-1), { low: false, isRaised: true, isOverQuota: false });
+  assert.deepEqual(harness.diskStates.at(-1), { low: false, isRaised: false, isBehind: true, isOverQuota: false });
 });
 
 test("a serving learner over its quota rejects its own clients' writes at once, and raises no alarm", () => {
