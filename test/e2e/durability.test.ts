@@ -142,7 +142,7 @@ function checkDirectories(calls: readonly SystemCall[], root: string): Durabilit
       // durable before the WAL is created. The second check ignores the database, which another thread creates
       // concurrently.
       const pending = createsWal
-        ? entries.pending.filter((path) => !/\/db(\.making(-lock)?)?(\/|$)/.test(path))
+        ? entries.pending.filter((path) => !/\/db(\.making)?(-lock)?(\/|$)/.test(path))
         : entries.pending;
       if ((isBootstrapMarker && call.name.startsWith("unlink")) || createsWal)
         assert.deepEqual(pending, [], `directory entries are not durable before ${call.name}(${call.args}`);
