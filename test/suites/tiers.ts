@@ -206,8 +206,10 @@ export const longFiles: readonly string[] = [
 
 /** Files with tests of both tiers, of which the extended ones are slow and run only with LONG=1. */
 export const longExtendedFiles: readonly string[] = [
-  ...inDirectory("test/e2e", ["auto-maintenance", "crash", "defrag", "member-repair"]),
-  ...inDirectory("test/e2e/cluster", ["divergence", "full-disk", "offline-member", "sick-members"]),
+  ...inDirectory("test/e2e", ["auto-maintenance", "cluster", "crash", "defrag", "member-repair", "process"]),
+  ...inDirectory("test/e2e/library", ["lifecycle", "sessions"]),
+  ...inDirectory("test/e2e/cluster", ["auth", "divergence", "full-disk", "offline-member", "sick-members"]),
+  "test/fuzz/certificates",
 ];
 
 /** The cluster and lifecycle tests, as directories or as paths without `.test.ts`. */
