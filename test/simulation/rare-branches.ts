@@ -93,7 +93,7 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
   "long write resumed": at("apply/apply-loop", "this.#suspended = !this.#options.applier.resume();"),
   "range read after its transaction": at("apply/write/txn-writer", "this.lateRanges.push("),
   "read-only transaction sent in parts": at("apply/read/read-call", "this.#isInParts = true;"),
-  "watch request waits for a turn": at("apply/watch/watch-requests", "const ahead ="),
+  "watch request waits for a turn": at("apply/watch/watch-requests", "records.skipMessages()"),
   "closed stream keeps some watchers": at("apply/watch/watches", "continue;\n            this.#watchers.removeStream"),
   "responses sent in the middle of a batch": at("apply/write/applier", "this.#options.send(this.#replies.bytes"),
   "key index checkpoint written": at("apply/maintenance/checkpointer", 'logger.debug("wrote a checkpoint'),
