@@ -2,8 +2,11 @@
 //! replies and a bounded amount of bulk replies.
 
 use super::state::{ClientState, LIVE, Server, mark};
-use crate::edge::batch::{REPLY_HEADER_BYTES, ReplyRecord, id_base, reply_kind, thread_of};
+use crate::edge::batch::{
+    REPLY_HEADER_BYTES, ReplyRecord, id_base, part_code, reply_kind, thread_of,
+};
 use crate::edge::calls::call_stats::add_response_stats;
+use crate::edge::inbox::Replies;
 use std::sync::Arc;
 
 /// Limits on the bulk replies delivered per loop iteration: bytes, and (below) connections, each of which costs a
@@ -24,9 +27,11 @@ impl Server {
             self.handle_notice(notice);
         }
         let mut unlimited = usize::MAX;
-        for batch in batches.drain(..) {
-            self.prefetch_audit_data(&batch);
-            self.deliver_records(&batch, 0, &mut unlimited, usize::MAX);
+        for mut batch in batches.drain(..) {
+            if self.adopt_part(&mut batch).is_none() {
+                self.prefetch_audit_data(&batch);
+                self.deliver_records(&batch, 0, &mut unlimited, usize::MAX);
+            }
         }
         self.replies = batches;
         self.deliver_bulk();
@@ -64,11 +69,9 @@ impl Server {
         {
             let mut at = std::mem::take(&mut self.bulk_start);
             if budget > 0
-                && let Some(records) = Arc::get_mut(&mut batch)
-                && let Some(length) = self.adopt_part(records)
+                && let Some(length) = self.adopt_part(&mut batch)
             {
                 budget = budget.saturating_sub(length);
-                self.delivered_bytes += length;
             } else {
                 at = self.deliver_records(&batch, at, &mut budget, dirty_max);
             }
@@ -81,11 +84,12 @@ impl Server {
 
     /// If `batch` consists of a single message part, moves its buffer into the call, so that large responses are not
     /// copied. Returns the record's length if it did so.
-    fn adopt_part(&mut self, batch: &mut Vec<u8>) -> Option<usize> {
+    fn adopt_part(&mut self, batch: &mut Replies) -> Option<usize> {
+        let batch = Arc::get_mut(batch)?;
         let ReplyRecord {
             call_id,
             kind: reply_kind::PART,
-            code: 0,
+            code: code @ (0 | part_code::OPAQUE),
             message,
             length,
             ..
@@ -100,9 +104,12 @@ impl Server {
         if length < batch.len() || !is_full || call.end.is_some() {
             return None;
         }
-        add_response_stats(&mut call.part_stats, message);
+        if code != part_code::OPAQUE {
+            add_response_stats(&mut call.part_stats, message);
+        }
         batch.truncate(end);
         call.parts.push(std::mem::take(batch), REPLY_HEADER_BYTES);
+        self.delivered_bytes += length;
         Some(length)
     }
 
@@ -192,6 +199,23 @@ mod tests {
         record[8] = reply_kind::MESSAGE;
         record[12..16].copy_from_slice(&((256 - REPLY_HEADER_BYTES) as u32).to_le_bytes());
         record.repeat(count)
+    }
+
+    #[test]
+    fn takes_over_the_buffer_of_a_part_in_every_lane() {
+        for (lane, code) in [(Lane::Priority, part_code::OPAQUE), (Lane::Ranges, 0)] {
+            // The call has no connection, which a delivery by copy would need.
+            let (mut server, shared) = server();
+            let id = server.context.calls.insert(0).expect("a free slot").0;
+            let mut record = records(1);
+            record[4..8].copy_from_slice(&id.to_le_bytes());
+            record[8..10].copy_from_slice(&[reply_kind::PART, code]);
+            shared.push_replies(lane, record);
+            server.deliver_replies();
+            let parts = &server.context.calls.at(id).parts;
+            assert_eq!(parts.len(), 256 - REPLY_HEADER_BYTES);
+            assert_eq!(server.delivered_bytes, 256);
+        }
     }
 
     #[test]
