@@ -52,12 +52,15 @@ impl<T> SharedLock<T> {
 
     pub fn lock(&self) -> SharedGuard<'_, T> {
         SECTIONS.set(SECTIONS.get() + 1);
+        let is_timed = SECTIONS.get().is_multiple_of(SAMPLE_PERIOD);
+        if is_timed {
+            // A first reading of the clock misses the CPU caches, and lets the kernel end an expired time slice. Neither
+            // should happen while the lock is held.
+            thread_cpu_time();
+        }
         SharedGuard {
             guard: lock(&self.0),
-            timed_from: SECTIONS
-                .get()
-                .is_multiple_of(SAMPLE_PERIOD)
-                .then(thread_cpu_time),
+            timed_from: is_timed.then(thread_cpu_time),
         }
     }
 }
