@@ -21,10 +21,11 @@ export function* sortInSlices(
     for (let start = 0; start < length; start += 2 * width) {
       const middle = Math.min(start + width, length);
       const end = Math.min(start + 2 * width, length);
+      const isOrdered = middle === end || !before(from[middle]!, from[middle - 1]!);
       let a = start;
       let b = middle;
       for (let at = start; at < end; at++) {
-        const takesFirst = a < middle && (b === end || !before(from[b]!, from[a]!));
+        const takesFirst = a < middle && (isOrdered || b === end || !before(from[b]!, from[a]!));
         to[at] = takesFirst ? from[a++]! : from[b++]!;
         if (--movesLeft > 0) continue;
         movesLeft = sliceMax;
