@@ -23,7 +23,11 @@ const REQUIRED_CALLS: &[Call] = &[
     ("getrusage", libc::SYS_getrusage),
     #[cfg(target_arch = "x86_64")]
     ("rename", libc::SYS_rename),
+    #[cfg(target_arch = "x86_64")]
     ("sync_file_range", libc::SYS_sync_file_range),
+    // The libc crate has no constant for it on this architecture.
+    #[cfg(target_arch = "aarch64")]
+    ("sync_file_range", 84),
     ("writev", libc::SYS_writev),
 ];
 
