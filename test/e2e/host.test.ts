@@ -14,6 +14,7 @@ import {
   packageRoot,
   readMetric,
   restrictingWrapper,
+  sourceBinaries,
   temporaryDir,
   until,
   type MemberOptions,
@@ -101,8 +102,13 @@ test("threads that cannot start", async (t) => {
   });
 });
 
-async function assertExplained(t: TestContext, wrapper: (dir: string) => string[], advice: string): Promise<void> {
-  const { member } = await launch(t, (dir) => ({ command: [...wrapper(dir), ...ourCommand()] }));
+async function assertExplained(
+  t: TestContext,
+  wrapper: (dir: string) => string[],
+  advice: string,
+  command = ourCommand(),
+): Promise<void> {
+  const { member } = await launch(t, (dir) => ({ command: [...wrapper(dir), ...command] }));
   await assert.rejects(member.ready());
   assert.equal((await member.exited).code, 1);
   assert.ok(member.log.at(-1)?.includes(advice), member.log.join("\n"));
@@ -112,13 +118,18 @@ async function assertExplained(t: TestContext, wrapper: (dir: string) => string[
 for (const [restriction, advice] of [
   ["unix", "RestrictAddressFamilies=AF_UNIX"],
   ["execute", "MemoryDenyWriteExecute=no"],
-  ["kill eventfd2", "SystemCallFilter=@system-service"],
   ["kill sched_setattr", "SystemCallFilter=sched_setattr in"],
   ["deny sync_file_range", "SystemCallFilter=sync_file_range in"],
 ] satisfies [Restriction, string][]) {
   test(`under the restriction "${restriction}", a member names the setting and writes nothing`, (t) =>
     assertExplained(t, (dir) => restrictingWrapper(restriction, dir), advice));
 }
+
+// A release's launcher instead tries the calls that etcd does not make; see release/archive.test.ts.
+test("under a filter that kills Node.js, the npm package's command names the setting and writes nothing", (t) => {
+  const wrapper = (dir: string): string[] => restrictingWrapper("kill eventfd2", dir);
+  return assertExplained(t, wrapper, "SystemCallFilter=@system-service", [sourceBinaries.etcd]);
+});
 
 test("without address space for a second database, a member names the setting and writes nothing", (t) =>
   assertExplained(t, () => ["sh", "-c", `ulimit -v ${100 << 20}; exec "$@"`, "sh"], "LimitAS=infinity"));

@@ -76,12 +76,14 @@ class FaultInjector {
   readonly #cluster: Cluster;
   readonly #network: FaultyNetwork;
   readonly #prng: Prng;
+  readonly #founders: readonly ClusterMember[];
   readonly #commands = new Map<ClusterMember, readonly string[]>();
 
   constructor(cluster: Cluster, network: FaultyNetwork, { seed, commands }: RunOptions) {
     this.#cluster = cluster;
     this.#network = network;
     this.#prng = new Prng(seed ^ 0x5eed);
+    this.#founders = [...cluster.members];
     for (const [i, member] of cluster.members.entries()) this.#commands.set(member, commands[i]!);
   }
 
@@ -89,11 +91,12 @@ class FaultInjector {
   async next(weights: Partial<Record<Fault, number>> = {}): Promise<string> {
     const prng = this.#prng;
     const fault = prng.weighted({ ...faults, ...weights });
+    const targets = this.#targetsOf(fault);
     const leader = prng.oneIn(2) ? await this.#leader() : null;
-    const member = leader ?? prng.pick(this.#cluster.members);
+    const member = targets.find((each) => each === leader) ?? prng.pick(targets);
     const durationMs = prng.pick([300, 1500, 1500, 4000]);
     await this.#run(fault, member, durationMs);
-    return `${fault} ${member.name}${leader === null ? "" : " (leader)"} ${durationMs} ms`;
+    return `${fault} ${member.name}${member === leader ? " (leader)" : ""} ${durationMs} ms`;
   }
 
   /** Stops or kills the member at `index`, and restarts it with another program, which later restarts also use. */
@@ -113,6 +116,13 @@ class FaultInjector {
     const added = await this.#cluster.add(command, { isLearner: this.#prng.oneIn(2) });
     this.#commands.set(added, command);
     return `add ${added.name}`;
+  }
+
+  /** The client library knows only the initial members, so the last of them is never replaced. */
+  #targetsOf(fault: Fault): readonly ClusterMember[] {
+    const { members } = this.#cluster;
+    const added = members.filter((member) => !this.#founders.includes(member));
+    return fault === "replace" && added.length === members.length - 1 ? added : members;
   }
 
   async #run(fault: Fault, member: ClusterMember, durationMs: number): Promise<void> {
