@@ -198,15 +198,14 @@ impl Server {
         })
     }
 
-    /// Passes a connection to the thread that has the fewest. Such threads take turns, which spreads short connections.
+    /// Passes a connection to the thread that has the fewest. Of several, it is the one that has waited longest for a new
+    /// connection, so that older, idle connections do not make a busy client's connections share a thread.
     pub(super) fn assign(&mut self, client: Admitted) {
-        let count = self.assigned.len();
-        let threads = (1..=count).map(|step| (self.last_assigned + step) % count);
-        let thread = threads
-            .min_by_key(|&thread| self.assigned[thread])
+        let (position, &thread) = (self.assignment_order.iter().enumerate())
+            .min_by_key(|&(_, &thread)| self.assigned[thread])
             .expect("at least one thread");
         self.assigned[thread] += 1;
-        self.last_assigned = thread;
+        self.assignment_order[position..].rotate_left(1);
         self.notify(thread, Notice::Serve(client));
     }
 

@@ -144,9 +144,10 @@ pub struct Server {
     pub(super) relays: HashMap<u32, u32>,
     /// Number of clients that are known to use HTTP/2.
     pub(super) http2_clients: usize,
-    /// On `ACCEPTOR`, the number of connections of each thread and, below, the thread that got the last one.
+    /// On `ACCEPTOR`, the number of connections of each thread.
     pub(super) assigned: Vec<usize>,
-    pub(super) last_assigned: usize,
+    /// On `ACCEPTOR`, the threads in the order in which they last got a connection.
+    pub(super) assignment_order: Vec<usize>,
     /// For each listener, the number of its reserved descriptors that are in use (see `admission.rs`).
     pub(super) reserve_used: Vec<usize>,
     /// The first poll token that belongs to a client.
@@ -179,7 +180,7 @@ impl Server {
             usage: Usage::default(),
             delivered_bytes: 0,
             assigned: vec![0; shared.threads()],
-            last_assigned: ACCEPTOR,
+            assignment_order: (ACCEPTOR + 1..shared.threads()).chain([ACCEPTOR]).collect(),
             client_tokens: 1 + listeners.len(),
             reserve_used: vec![0; listeners.len()],
             registry,

@@ -90,6 +90,18 @@ fn a_connection_goes_to_the_thread_with_the_fewest() {
 }
 
 #[test]
+fn a_burst_of_connections_is_spread_evenly_next_to_an_older_one() {
+    let (mut servers, _) = servers::<3>();
+    let _older = [(); 2].map(|()| connect(&mut servers[0]));
+    iterate(&mut servers);
+    servers[2].drop_client(0);
+    iterate(&mut servers);
+    assert_eq!(servers[0].assigned, [0, 1, 0]);
+    let _burst = [(); 3].map(|()| connect(&mut servers[0]));
+    assert_eq!(servers[0].assigned, [1, 2, 1]);
+}
+
+#[test]
 fn going_offline_or_shutting_down_closes_a_connection_that_is_between_threads() {
     for is_shutdown in [false, true] {
         let (mut servers, shared) = servers::<2>();
