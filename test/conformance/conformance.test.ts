@@ -1,7 +1,7 @@
 /**
  * Sends the same random requests to a real etcd 3.7.5 and to etcd-ts, and compares every field of every response.
- * SEED=<n> replays a run, and OPERATIONS=<n> sets its length (default 10,000). OURS=<command> tests another program in
- * place of etcd-ts. Comparing the real etcd with itself in this way tests the suite.
+ * SEED=<n> replays a run, and OPERATIONS=<n> sets its length (default 4,000, or 10,000 with LONG=1). OURS=<command>
+ * tests another program in place of etcd-ts. Comparing the real etcd with itself in this way tests the suite.
  */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -31,7 +31,8 @@ interface RegressionSeed {
   readonly operations: number;
 }
 
-const operationsDefault = 10_000;
+const isLong = process.env["LONG"] === "1";
+const operationsDefault = isLong ? 10_000 : 4000;
 const shrinkBudgetMs = 90_000;
 const seedsFile = join(packageRoot, "test", "conformance", "regression-seeds.json");
 
@@ -56,7 +57,7 @@ const withPair = async <T>(body: (pair: Pair) => Promise<T>, flags: readonly str
 
 const readSeeds = (): RegressionSeed[] => JSON.parse(readFileSync(seedsFile, "utf8")) as RegressionSeed[];
 
-/** Saves a seed on which etcd-ts failed, so that later runs replay it first. */
+/** Saves a seed on which etcd-ts failed, so that later long runs replay it first. */
 const keepSeed = (seed: number, operations: number): void => {
   if (process.env["OURS"] !== undefined) return;
   const seeds = readSeeds().filter((one) => one.seed !== seed);
@@ -145,7 +146,7 @@ test("rejects writes over the quota, and raises and clears the alarm, as etcd do
   assert.equal(mismatches.length, 0, mismatches.map(report).join("\n"));
 });
 
-if (!isReplay()) {
+if (isLong && !isReplay()) {
   for (const { seed, operations } of readSeeds()) {
     test(`regression seed ${seed}`, { skip }, (t) => checkSeed(t, seed, operations));
   }

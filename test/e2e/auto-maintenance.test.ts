@@ -6,6 +6,7 @@ import {
   base64,
   Cluster,
   etcdTest,
+  extendedTest,
   metricBecomes,
   ourCommand,
   readMetric,
@@ -85,32 +86,35 @@ test("a full cluster with a learner and authentication recovers, one member at a
   );
 });
 
-test("a cluster recovers if a slow compaction leaves only half-empty pages, and the leader goes last", async (t) => {
-  // Small batches keep the compaction itself from growing the file.
-  const slow = ["--auto-maintenance", "--compaction-batch-limit=100", "--compaction-sleep-interval=20ms"];
-  const cluster = await Cluster.start(
-    [ourCommand(), ourCommand(), ourCommand()],
-    [...flags, ...stableLeaderFlags, ...slow],
-  );
-  t.after(() => cluster.stop());
-  const leader = await cluster.leader();
-  const value = base64("v".repeat(400));
-  for (let n = 0; (await alarmsOf(leader)).length === 0; n++) {
-    const keys = Array.from({ length: 100 }, (_, i) => base64(`/${i % 2 === 0 ? "fill" : "keep"}/${n}/${i}`));
-    await leader
-      .call("KV/Txn", { success: keys.map((key) => ({ request_put: { key, value } })) })
-      .catch((error: Error) => assert.match(error.message, /space exceeded|timed out/));
-  }
-  await deleteAndCompact(leader);
-  await until(async () => (await alarmsOf(leader)).length === 0, "the alarm is disarmed");
-  for (const member of cluster.members) {
-    const startMs = await loggedAt(member, "starting automatic");
-    assert.ok(startMs >= (await loggedAt(member, "finished scheduled compaction")), member.name);
-    assert.ok(startMs <= (await loggedAt(leader, "starting automatic")), member.name);
-  }
-});
+extendedTest(
+  "a cluster recovers if a slow compaction leaves only half-empty pages, and the leader goes last",
+  async (t) => {
+    // Small batches keep the compaction itself from growing the file.
+    const slow = ["--auto-maintenance", "--compaction-batch-limit=100", "--compaction-sleep-interval=20ms"];
+    const cluster = await Cluster.start(
+      [ourCommand(), ourCommand(), ourCommand()],
+      [...flags, ...stableLeaderFlags, ...slow],
+    );
+    t.after(() => cluster.stop());
+    const leader = await cluster.leader();
+    const value = base64("v".repeat(400));
+    for (let n = 0; (await alarmsOf(leader)).length === 0; n++) {
+      const keys = Array.from({ length: 100 }, (_, i) => base64(`/${i % 2 === 0 ? "fill" : "keep"}/${n}/${i}`));
+      await leader
+        .call("KV/Txn", { success: keys.map((key) => ({ request_put: { key, value } })) })
+        .catch((error: Error) => assert.match(error.message, /space exceeded|timed out/));
+    }
+    await deleteAndCompact(leader);
+    await until(async () => (await alarmsOf(leader)).length === 0, "the alarm is disarmed");
+    for (const member of cluster.members) {
+      const startMs = await loggedAt(member, "starting automatic");
+      assert.ok(startMs >= (await loggedAt(member, "finished scheduled compaction")), member.name);
+      assert.ok(startMs <= (await loggedAt(leader, "starting automatic")), member.name);
+    }
+  },
+);
 
-test("nothing is defragmented while a voter is down, and never a member without the flag", async (t) => {
+extendedTest("nothing is defragmented while a voter is down, and never a member without the flag", async (t) => {
   const founderFlags = (_: ClusterMember, index: number): string[] => (index === 0 ? ["--auto-maintenance"] : []);
   const cluster = await Cluster.start([ourCommand(), ourCommand(), ourCommand()], flags, { founderFlags });
   t.after(() => cluster.stop());

@@ -11,6 +11,7 @@ import {
   base64,
   Cluster,
   etcdTest,
+  extendedTest,
   hangMs,
   ourCommand,
   readMetric,
@@ -80,14 +81,17 @@ async function compact(client: Client, member: ClusterMember): Promise<void> {
 const metricOf = (member: ClusterMember, name: string, prefix: string): Promise<number> =>
   readMetric(member.clientPort, `${name}\\{prefix="${prefix}"\\}`);
 
-test("a workload that fits the quota is warned about but not restricted, although its file is larger", async (t) => {
-  const [client, member] = await start(t);
-  // Each value takes two pages here, and about 4,300 bytes in etcd.
-  for (let i = 0; i < (0.97 * quotaBytes) / 4300; i++) await client.put(`/import/${i}`, value.slice(0, 4200));
-  assert.ok(statSync(join(member.dataDir, "member", "snap", "db")).size > 1.5 * quotaBytes);
-  await member.member!.waitForLog("the database is near its quota");
-  assert.equal(await metricOf(member, "etcd_growing_prefix", "/import/"), 1);
-});
+extendedTest(
+  "a workload that fits the quota is warned about but not restricted, although its file is larger",
+  async (t) => {
+    const [client, member] = await start(t);
+    // Each value takes two pages here, and about 4,300 bytes in etcd.
+    for (let i = 0; i < (0.97 * quotaBytes) / 4300; i++) await client.put(`/import/${i}`, value.slice(0, 4200));
+    assert.ok(statSync(join(member.dataDir, "member", "snap", "db")).size > 1.5 * quotaBytes);
+    await member.member!.waitForLog("the database is near its quota");
+    assert.equal(await metricOf(member, "etcd_growing_prefix", "/import/"), 1);
+  },
+);
 
 test("the flooded prefix is restricted at the quota, until the database is just below it again", async (t) => {
   const [client, member] = await start(t);
@@ -118,29 +122,32 @@ test("the flooded prefix is restricted at the quota, until the database is just 
   assert.deepEqual(await alarmsOf(member), []);
 });
 
-test("a key's old revisions count, and a restart neither lifts the restriction nor renews the reserve", async (t) => {
-  const [client, member] = await start(t);
-  assert.equal(await flood(client, member, () => "run8status"), containing("run8status"));
-  assert.equal(await flood(client, member, (i) => `second${i}`, 80), null);
-  await member.member!.stop();
-  await member.relaunch().ready();
-  await member.member!.waitForLog("a prefix is filling the database");
-  await assert.rejects(member.put("run8status", ""), /are filling the database/);
-  await flood(client, member, (i) => `second${i}`, 40);
-  await member.member!.waitForLog("containment cannot keep it writable");
-  assert.equal(await flood(client, member, () => otherKey, 1), noSpace);
-  assert.notDeepEqual(await alarmsOf(member), []);
+extendedTest(
+  "a key's old revisions count, and a restart neither lifts the restriction nor renews the reserve",
+  async (t) => {
+    const [client, member] = await start(t);
+    assert.equal(await flood(client, member, () => "run8status"), containing("run8status"));
+    assert.equal(await flood(client, member, (i) => `second${i}`, 80), null);
+    await member.member!.stop();
+    await member.relaunch().ready();
+    await member.member!.waitForLog("a prefix is filling the database");
+    await assert.rejects(member.put("run8status", ""), /are filling the database/);
+    await flood(client, member, (i) => `second${i}`, 40);
+    await member.member!.waitForLog("containment cannot keep it writable");
+    assert.equal(await flood(client, member, () => otherKey, 1), noSpace);
+    assert.notDeepEqual(await alarmsOf(member), []);
 
-  await member.member!.stop();
-  await member.relaunch().ready();
-  const { header } = await member.call("KV/DeleteRange", { key: base64("second"), range_end: base64("secone") });
-  await member.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
-  await member.call("Maintenance/Defragment");
-  await member.call("Maintenance/Alarm", { action: 2, memberID: await member.id(), alarm: 1 });
-  await member.callWithRetry("KV/Put", { key: base64("run8status") });
-});
+    await member.member!.stop();
+    await member.relaunch().ready();
+    const { header } = await member.call("KV/DeleteRange", { key: base64("second"), range_end: base64("secone") });
+    await member.call("KV/Compact", { revision: (header as { revision: string }).revision, physical: true });
+    await member.call("Maintenance/Defragment");
+    await member.call("Maintenance/Alarm", { action: 2, memberID: await member.id(), alarm: 1 });
+    await member.callWithRetry("KV/Put", { key: base64("run8status") });
+  },
+);
 
-test("deleting a flood of long keys at once does not use the reserve", async (t) => {
+extendedTest("deleting a flood of long keys at once does not use the reserve", async (t) => {
   const [client, member] = await start(t);
   assert.equal(await flood(client, member, (i) => `/flood/${i}/${value}`, 2000, ""), containing("/flood/"));
   await member.call("KV/DeleteRange", { key: base64("/flood/"), range_end: base64("/flood0") });
@@ -212,6 +219,6 @@ async function checkMixedCluster(t: TestContext, other: readonly string[]): Prom
   assert.equal(new Set(await cluster.hashes((header as { revision: string }).revision)).size, 1);
 }
 
-test("a member without the flag raises NOSPACE", (t) => checkMixedCluster(t, ourCommand()));
+extendedTest("a member without the flag raises NOSPACE", (t) => checkMixedCluster(t, ourCommand()));
 
 etcdTest("an etcd member raises NOSPACE", (t, { etcd }) => checkMixedCluster(t, [etcd]));

@@ -175,7 +175,7 @@ export const longFiles: readonly string[] = [
     "switch-binaries",
   ]),
   // Data directories and recovery: data-dir-errors, crash-check, snapshot and force-new-cluster.
-  ...inDirectory("test/e2e/data-dir", ["database-file", "interrupted", "with-etcd"]),
+  ...inDirectory("test/e2e/data-dir", ["database-file", "exfat", "interrupted", "with-etcd"]),
   ...inDirectory("test/e2e", ["cluster/recovery-page", "database-check"]),
   // Backups: backup and backup-leader.
   ...inDirectory("test/e2e", ["backup-hung", "backup-storage"]),
@@ -200,16 +200,29 @@ export const longFiles: readonly string[] = [
     "bench-report",
     "bench-scenarios",
   ]),
-  // Conformance: older-releases, which also sends boundary values.
-  ...inDirectory("test/conformance", ["boundaries", "tables"]),
+  // Conformance: conformance, membership, and older-releases, which also sends boundary values.
+  ...inDirectory("test/conformance", ["boundaries", "cluster", "compaction", "tables"]),
+  // The host: host and process.
+  "test/e2e/clock",
+  // The simulator: simulation.
+  "test/simulation/simulate",
 ];
 
 /** Files with tests of both tiers, of which the extended ones are slow and run only with LONG=1. */
 export const longExtendedFiles: readonly string[] = [
-  ...inDirectory("test/e2e", ["auto-maintenance", "cluster", "crash", "defrag", "member-repair", "process"]),
+  ...inDirectory("test/e2e", [
+    "auto-maintenance",
+    "cluster",
+    "containment",
+    "crash",
+    "defrag",
+    "member-repair",
+    "process",
+  ]),
   ...inDirectory("test/e2e/library", ["lifecycle", "sessions"]),
   ...inDirectory("test/e2e/cluster", ["auth", "divergence", "full-disk", "offline-member", "sick-members"]),
   "test/fuzz/certificates",
+  "test/simulation/simulation",
 ];
 
 /** The cluster and lifecycle tests, as directories or as paths without `.test.ts`. */
