@@ -31,8 +31,10 @@ use settings::Settings;
 use stack::AuxiliaryVector;
 
 #[unsafe(no_mangle)]
-extern "C" fn main(_: c_int, _: *const *const c_char, envp: *const *const c_char) -> c_int {
-    // SAFETY: the C library passes the environment block of the initial stack.
+extern "C" fn main(argc: c_int, argv: *const *const c_char) -> c_int {
+    // The third parameter of `main` is a copy on the heap if a preloaded library has set a variable.
+    let envp = argv.wrapping_add(argc as usize + 1);
+    // SAFETY: `argv` is on the initial stack, where the environment block follows its null pointer.
     let auxiliary = unsafe { AuxiliaryVector::after(envp) };
     let mut args = std::env::args_os();
     let invoked_as = args.next().unwrap_or_default();
