@@ -5,8 +5,8 @@
  */
 
 /**
- * Sorts the indexes in `order` by the less-than function `before`, yielding after every `sliceMax` moves. Returns the
- * sorted array, which is not necessarily `order` itself.
+ * Sorts the indexes in `order` by the less-than function `before`, yielding after at most `sliceMax` moves or
+ * comparisons. Returns the sorted array, which is not necessarily `order` itself.
  */
 export function* sortInSlices(
   order: Uint32Array,
@@ -16,19 +16,23 @@ export function* sortInSlices(
   const { length } = order;
   let from: Uint32Array = order;
   let to: Uint32Array = new Uint32Array(length);
-  let movesLeft = sliceMax;
+  let stepsLeft = sliceMax;
   for (let width = 1; width < length; width *= 2) {
     for (let start = 0; start < length; start += 2 * width) {
       const middle = Math.min(start + width, length);
       const end = Math.min(start + 2 * width, length);
       const isOrdered = middle === end || !before(from[middle]!, from[middle - 1]!);
+      if (--stepsLeft === 0) {
+        stepsLeft = sliceMax;
+        yield;
+      }
       let a = start;
       let b = middle;
       for (let at = start; at < end; at++) {
         const takesFirst = a < middle && (isOrdered || b === end || !before(from[b]!, from[a]!));
         to[at] = takesFirst ? from[a++]! : from[b++]!;
-        if (--movesLeft > 0) continue;
-        movesLeft = sliceMax;
+        if (--stepsLeft > 0) continue;
+        stepsLeft = sliceMax;
         yield;
       }
     }
