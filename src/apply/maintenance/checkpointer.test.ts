@@ -124,6 +124,11 @@ class Member {
     }
   }
 
+  /** Completes the revoke in the middle of which `apply` may have stopped. */
+  finishEntry(): void {
+    this.#finishRevoke?.();
+  }
+
   #apply(): void {
     const { store, leases } = this.opened;
     const { prng } = this;
@@ -144,6 +149,7 @@ class Member {
 
   putKeys(count: number, lease = 0): void {
     const { store } = this.opened;
+    this.finishEntry();
     store.begin();
     for (let i = 0; i < count; i++) {
       const key = Buffer.from(`key/${i}/child`);
@@ -176,7 +182,7 @@ class Member {
   /** Runs a compaction for up to `steps` steps, as if the member had crashed there. */
   async compact(steps: number, retained?: number): Promise<void> {
     const { store } = this.opened;
-    if (this.#finishRevoke !== null) this.#finishRevoke();
+    this.finishEntry();
     store.compact(store.currentRevision - (retained ?? this.prng.below(10)));
     this.endEntry();
     const compaction = store.beginCompaction();
@@ -196,7 +202,7 @@ class Member {
   /** Copies the files that a crash would leave now to another path. */
   async copyTo(dbPath: string): Promise<void> {
     do {
-      this.#finishRevoke?.();
+      this.finishEntry();
       await this.backend.flush();
     } while (this.backend.overlayBytes > 0);
     for (const suffix of ["", ".key-index"]) {
@@ -437,11 +443,13 @@ test("writes a checkpoint only after changes, and abandons it if a snapshot repl
   const path = `${dbPath}.key-index`;
   member.onYield = () => {};
   member.apply(50);
+  member.finishEntry();
   await member.checkpointer.end();
   const { ino } = statSync(path);
   await member.checkpointer.end();
   assert.equal(statSync(path).ino, ino, "nothing has changed");
   member.apply(50);
+  member.finishEntry();
   const other = await Member.start(`${dbPath}-other`, new SeededPrng(seed + 1));
   member.onYield = () => member.opened.store.adopt(other.opened.store);
   await member.checkpointer.end();
