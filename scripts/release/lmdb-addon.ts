@@ -7,7 +7,7 @@ import { npmComponent } from "./components.js";
 import { downloads, progress, root, run, sha256 } from "./host.js";
 import type { Contents } from "./javascript.js";
 import { stripped } from "./native.js";
-import type { Release } from "./release.js";
+import { oncePerArchitecture, type Release } from "./release.js";
 import { gccVersion, gnuTool } from "./toolchain.js";
 
 const { lmdbAddonInputs, prepareLmdbAddon } = (await import(
@@ -33,9 +33,9 @@ async function compile(architecture: Architecture): Promise<string> {
   return output;
 }
 
-export async function buildLmdbAddon(release: Release, architecture: Architecture): Promise<Uint8Array> {
-  return stripped(release, architecture, await compile(architecture));
-}
+export const buildLmdbAddon = oncePerArchitecture(async (release, architecture) =>
+  stripped(release, architecture, await compile(architecture)),
+);
 
 export async function lmdbAddon(release: Release, architecture: Architecture): Promise<Contents> {
   const path = `native/addon/lmdb.linux-${architecture.nodeName}-gnu.node`;
