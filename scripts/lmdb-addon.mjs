@@ -1,6 +1,6 @@
 /**
- * Describes how to compile lmdb's addon from the sources in its package, with our page allocator
- * (native/lmdb/free-space.c). The setup and the release use it with their own compilers.
+ * Describes how to compile lmdb's addon from the sources in its package, with our page allocator and page checks
+ * (native/lmdb/). The setup and the release use it with their own compilers.
  *
  * Like setup.mjs, this file is plain JavaScript and imports only built-in modules.
  */
@@ -13,18 +13,23 @@ import { fileURLToPath } from "node:url";
 const lmdbVersion = "3.5.9";
 
 const thisFile = fileURLToPath(import.meta.url);
-const allocator = join(dirname(thisFile), "..", "native", "lmdb", "free-space.c");
+const ourDirectory = join(dirname(thisFile), "..", "native", "lmdb");
+const ourSources = ["free-space.c", "page-checks.c"];
 
 /** Returns the directory of the installed lmdb package. */
 export const lmdbDirectory = () => join(dirname(createRequire(thisFile).resolve("lmdb")), "..");
 
 /** Returns the files whose contents determine the addon. */
-export const lmdbAddonInputs = () => [thisFile, allocator, join(lmdbDirectory(), "package.json")];
+export const lmdbAddonInputs = () => [
+  thisFile,
+  ...ourSources.map((name) => join(ourDirectory, name)),
+  join(lmdbDirectory(), "package.json"),
+];
 
 /** The changes to mdb.c. Each replaces the text from `from` up to, but not including, `to`. Without `to`, it inserts. */
 const edits = [
-  { from: "MDB_pgstate\tme_pgstate;", text: "struct FreeSpace *me_free_space;" },
-  { from: "const static int MAX_SCAN_SEGMENT", text: '#include "free-space.c"' },
+  { from: "MDB_pgstate\tme_pgstate;", text: "struct FreeSpace *me_free_space; MDB_meta me_meta_copies[NUM_METAS];" },
+  { from: "const static int MAX_SCAN_SEGMENT", text: ourSources.map((name) => `#include "${name}"`).join("\n") },
   {
     from: "unsigned empty_entries = 0;",
     to: "/* Use new pages from the map when nothing suitable",
@@ -38,6 +43,29 @@ const edits = [
   },
   { from: "/* me_pgstate: */", text: "free_space_end(txn, (mode & MDB_END_OPMASK) == MDB_END_COMMITTED);" },
   { from: "free(env->me_txn0);", text: "free_space_close(env);" },
+  { from: "done:\n\t*ret = p;", text: "if (check_page(txn, p, pgno)) return MDB_CORRUPTED;" },
+  { from: "data->mv_size = NODEDSZ(leaf);", text: "if (check_node(mc, leaf)) return MDB_CORRUPTED;" },
+  {
+    from: "data->mv_data = METADATA(omp);\n\tMC_SET_OVPG",
+    text: "if ((rc = check_overflow(mc->mc_txn, leaf, omp, ovp.op_pages))) return rc;",
+  },
+  { from: "(rc = mdb_ovpage_free(mc, omp))", text: "(rc = check_overflow(mc->mc_txn, leaf, omp, ovp.op_pages)) ||" },
+  {
+    from: 'DPRINTF(("found neighbor page',
+    text: "if ((rc = check_siblings(mc->mc_txn, mc->mc_pg[mc->mc_top], mn.mc_pg[mn.mc_top]))) return rc;",
+  },
+  // An open database that the main tree lacks would otherwise appear to be empty.
+  { from: "if (!exact)\n", text: "if ((rc = status_of(mc->mc_txn, exact))) return rc;" },
+  {
+    from: "if (flags & MDB_PREVSNAPSHOT) {",
+    text: "for (int number = 0; number < NUM_METAS; number++) remember_meta(env, number, env->me_metas[number]);",
+  },
+  // Flag 2 selects the meta page of the last flush, from which no transaction starts.
+  { from: "off = offsetof(MDB_meta, mm_mapsize);", text: "if (!(flags & 2)) remember_meta(env, toggle, &meta);" },
+  {
+    from: "memcpy(txn->mt_dbs, meta->mm_dbs,",
+    text: "meta = trusted_meta(env, flags & MDB_TXN_RDONLY ? txn->mt_txnid : txn->mt_txnid - 1, meta);",
+  },
 ];
 
 /** The changes to env.cpp, which make `free_space_measure` a method of the environment. */
@@ -106,7 +134,7 @@ export function prepareLmdbAddon(directory) {
   writeFileSync(join(directory, "node_version.h"), "");
   const includes = [
     directory,
-    dirname(allocator),
+    ourDirectory,
     join(lmdb, "src"),
     liblmdb,
     lz4,

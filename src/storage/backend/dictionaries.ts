@@ -5,6 +5,7 @@
 import type { Database } from "lmdb";
 import { registerDictionary } from "../../platform/native/index.js";
 import { checksDatabase, checksumBytes, checkStored, corruptEntryError, keyText } from "./checks.js";
+import { withStoreErrors } from "./lmdb-native.js";
 
 const keyPrefix = "dictionary ";
 const numberDigits = 4;
@@ -26,7 +27,7 @@ export interface Dictionary {
  */
 export function loadDictionaries(checks: Database<Uint8Array, Uint8Array>): Dictionary | null {
   let newest: Dictionary | null = null;
-  for (const { key, value: stored } of checks.getRange({})) {
+  for (const { key, value: stored } of withStoreErrors(() => [...checks.getRange({})])) {
     const text = Buffer.from(key).toString("latin1");
     if (!isDictionaryKey(key)) continue;
     checkStored(checksDatabase, key, stored, stored.length);

@@ -197,7 +197,7 @@ for (const [trial, { name, at, bytes }] of fieldsOf(file, prng).entries()) {
     }
   } else {
     for (const [i, result] of (await exercise(dbPath, () => flip(dbPath, file, 8 * at + bit))).entries()) {
-      if (result instanceof Error) assert.match(result.message, /corrupt|MDB_/);
+      if (result instanceof Error) assert.match(result.message, /corrupt/);
       else assert.deepEqual(result, expected[i]);
     }
   }

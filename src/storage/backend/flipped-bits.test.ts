@@ -7,8 +7,8 @@ import { chooseSeed, chooseSeeds } from "../../platform/base/seed.test-support.j
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 
 const program = fileURLToPath(new URL("flipped-bits.test-support.js", import.meta.url));
-/** A page of the free list that claims a later transaction fails the commit with MDB_PROBLEM. */
-const regressionSeeds = process.env["LONG"] === "1" ? [1_820_234_413] : [];
+/** Without native/lmdb/page-checks.c, these make LMDB corrupt the heap, or fail a commit with EFAULT or MDB_PROBLEM. */
+const regressionSeeds = process.env["LONG"] === "1" ? [2, 8, 2_096_774_189, 1_820_234_413] : [];
 const skip = process.platform !== "linux" && "the crash handler is only available on Linux";
 
 function run(

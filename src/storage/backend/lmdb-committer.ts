@@ -148,7 +148,7 @@ export class LmdbCommitter {
     for (let i = 0; i < segments; i++) {
       const segment = this.#queue.at(i);
       if (!segment.appendsSucceeded()) {
-        this.#fail("LMDB rejected a record because a later revision is already stored");
+        this.#fail("LMDB rejected a record because a later revision is already stored, or the file is corrupt");
         return;
       }
       changes += segment.changes;

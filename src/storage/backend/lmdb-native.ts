@@ -22,6 +22,7 @@
  * "failed" if the put or delete had no effect.
  */
 import { getSystemErrorName } from "node:util";
+import { corruptionError } from "./checks.js";
 
 export const Instruction = { Put: 15, Delete: 13, Pointer: 3, End: 0 } as const;
 /** Flag for Put: the key is greater than all others in its bucket, so LMDB can fill pages completely. */
@@ -79,11 +80,30 @@ const lmdbErrors: Readonly<Record<number, string>> = {
   [-30793]: "MDB_INVALID: not an LMDB file",
   [-30792]: "MDB_MAP_FULL: the map is full",
   [-30788]: "MDB_TXN_FULL",
+  [-30787]: "MDB_CURSOR_FULL: the file is corrupt",
   [-30784]: "MDB_INCOMPATIBLE: the file is corrupt",
   [-30782]: "MDB_BAD_TXN: a page could not be changed, probably because the file is corrupt",
   [-30781]: "MDB_BAD_VALSIZE",
   [-30779]: "MDB_PROBLEM: a page is in an unexpected state, probably because the file is corrupt",
 };
+
+/** The errors above with which LMDB rejects a page. After some, later reads of the transaction fail with MDB_BAD_TXN. */
+const corruptionStatuses: readonly unknown[] = [-30797, -30796, -30787, -30784, -30782, -30779];
+
+/** Converts the error of a read to `StoreCorruptError` if LMDB has rejected a page. Returns others unchanged. */
+export function storeErrorOf(error: unknown): unknown {
+  const isCorruption = error instanceof Error && "code" in error && corruptionStatuses.includes(error.code);
+  return isCorruption ? corruptionError(`a page of the database is invalid (${error.message})`) : error;
+}
+
+/** Runs a read, and converts its error with `storeErrorOf`. */
+export function withStoreErrors<T>(read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    throw storeErrorOf(error);
+  }
+}
 
 /** Advice for the system errors that an operator can fix. */
 const whenFull = "free up disk space and restart; acknowledged writes are preserved";

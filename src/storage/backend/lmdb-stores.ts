@@ -32,7 +32,7 @@ import {
 } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { allocateLockFile, prepareEnvironment, resetEnvironment } from "./lmdb-file.js";
-import type { LmdbEnv, TreeStat } from "./lmdb-native.js";
+import { storeErrorOf, withStoreErrors, type LmdbEnv, type TreeStat } from "./lmdb-native.js";
 import type { LmdbBackendOptions } from "./lmdb-options.js";
 import { openLmdb } from "./lmdb-package.js";
 import { RecordUnpacker } from "./record-unpacker.js";
@@ -253,7 +253,7 @@ export class LmdbStores {
 
   /** Reads the bucket digests stored by the last transaction. If an earlier build wrote them, reads all records once. */
   readDigests(): Digests {
-    const stored = this.#checks.getBinary(checksKey.digests);
+    const stored = withStoreErrors(() => this.#checks.getBinary(checksKey.digests));
     if (stored === undefined) return new Digests();
     checkStored(checksDatabase, checksKey.digests, stored, stored.length);
     const digests = Digests.decode(stored.subarray(0, stored.length - checksumBytes));
@@ -293,7 +293,12 @@ export class LmdbStores {
 
   /** Reads a record into `reader`. Returns false if it does not exist. */
   readRecord(revision: RevisionKey & Uint8Array): boolean {
-    const stored = this.key.getBinaryFast(revision, this.#held);
+    let stored;
+    try {
+      stored = this.key.getBinaryFast(revision, this.#held);
+    } catch (error) {
+      throw storeErrorOf(error);
+    }
     if (stored === undefined) return false;
     this.reader.read(revision.main, revision.sub, revision.tombstone, stored, this.key.lastSize);
     return true;
@@ -302,13 +307,13 @@ export class LmdbStores {
   /** Returns the revision of the last record, or zeros if there is none. */
   lastRevision(): ScanPosition {
     const end = { main: 0, sub: 0, tombstone: false } as RevisionKey & Uint8Array;
-    const [last] = this.key.getRange({ reverse: true, limit: 1, end });
+    const [last] = withStoreErrors(() => [...this.key.getRange({ reverse: true, limit: 1, end })]);
     return last === undefined ? { main: 0, sub: 0 } : { main: this.decoder.main, sub: this.decoder.sub };
   }
 
   /** Returns a copy of a value in a small bucket. */
   readSmall(bucket: SmallBucket, key: Uint8Array): Uint8Array | undefined {
-    const stored = this.small(bucket).getBinary(key);
+    const stored = withStoreErrors(() => this.small(bucket).getBinary(key));
     if (stored === undefined) return undefined;
     checkStored(bucket, key, stored, stored.length);
     return Uint8Array.from(stored.subarray(0, stored.length - checksumBytes));
@@ -318,13 +323,15 @@ export class LmdbStores {
   readEntries(bucket: SmallBucket): BackendEntry[] {
     const entries: BackendEntry[] = [];
     const found = { count: 0, sum: 0 };
-    for (const { key, value: stored } of this.small(bucket).getRange({})) {
-      addToDigest(found, bucket, key, checkStored(bucket, key, stored, stored.length));
-      entries.push({
-        key: Uint8Array.from(key),
-        value: Uint8Array.from(stored.subarray(0, stored.length - checksumBytes)),
-      });
-    }
+    withStoreErrors(() => {
+      for (const { key, value: stored } of this.small(bucket).getRange({})) {
+        addToDigest(found, bucket, key, checkStored(bucket, key, stored, stored.length));
+        entries.push({
+          key: Uint8Array.from(key),
+          value: Uint8Array.from(stored.subarray(0, stored.length - checksumBytes)),
+        });
+      }
+    });
     checkDigest(found, this.readDigests().of(bucket), bucket);
     return entries;
   }
@@ -368,7 +375,9 @@ export class LmdbStores {
         if (bytes >= limits.bytes || visitor.hasEnough === true) break;
       }
     } catch (error) {
-      throw error instanceof RevisionKeyError ? corruptionError('a key of the bucket "key" is not a revision') : error;
+      throw error instanceof RevisionKeyError
+        ? corruptionError('a key of the bucket "key" is not a revision')
+        : storeErrorOf(error);
     } finally {
       decoder.visitor = undefined;
     }

@@ -29,6 +29,7 @@ import {
 } from "./checks.js";
 import { loadDictionaries, type Dictionary } from "./dictionaries.js";
 import { allocateLockFile, doMetaPagesAgree, environmentInode } from "./lmdb-file.js";
+import { withStoreErrors } from "./lmdb-native.js";
 import { environmentOptions } from "./lmdb-stores.js";
 import { openLmdb } from "./lmdb-package.js";
 import { entriesFromStored, hasNamesAsKeys } from "./long-keys.js";
@@ -167,7 +168,7 @@ export class PinnedReader {
     for (let tries = 1; ; tries++) {
       this.#root.resetReadTxn();
       const transaction = this.#root.useReadTransaction();
-      const digests = this.#checks.get(checksKey.digests, { transaction });
+      const digests = withStoreErrors(() => this.#checks.get(checksKey.digests, { transaction }));
       const records = this.#recordsOf(digests);
       if (records !== null || tries === pinTriesMax)
         return new PinnedRead({ transaction, digests }, records, this.#databases, this.#view);
@@ -256,7 +257,9 @@ export class PinnedRead {
    */
   open(bucket: Bucket, start: Uint8Array = firstKey): PinnedCursor {
     const database = this.#databases.get(bucket)!;
-    const entries = database.getRange({ start, transaction: this.#transaction })[Symbol.iterator]();
+    const entries = withStoreErrors(() =>
+      database.getRange({ start, transaction: this.#transaction })[Symbol.iterator](),
+    );
     const written = bucket === Bucket.Key ? null : this.#digestOf(bucket);
     const cursor = new LmdbEntryCursor({ bucket, entries, written }, this.#view, (closed) =>
       this.#cursors.delete(closed),
@@ -280,11 +283,13 @@ export class PinnedRead {
   lastKey(bucket: typeof Bucket.Key): Uint8Array | undefined {
     this.#view.bucket = bucket;
     const options = { reverse: true, limit: 1, end: firstKey, transaction: this.#transaction };
-    for (const _ of this.#databases.get(bucket)!.getRange(options)) {
-      const { keyBytes, keyStart, keyEnd } = this.#view;
-      return copyOf(keyBytes, keyStart, keyEnd);
-    }
-    return undefined;
+    return withStoreErrors(() => {
+      for (const _ of this.#databases.get(bucket)!.getRange(options)) {
+        const { keyBytes, keyStart, keyEnd } = this.#view;
+        return copyOf(keyBytes, keyStart, keyEnd);
+      }
+      return undefined;
+    });
   }
 
   /** Throws `StoreCorruptError` unless `found` is the digest that this commit stored for its records. */
@@ -374,6 +379,7 @@ class LmdbEntryCursor implements PinnedCursor {
   readonly #onClose: (cursor: LmdbEntryCursor) => void;
   readonly #written: RecordsDigest | null;
   readonly #found = { count: 0, sum: 0 };
+  readonly #step = (): IteratorResult<unknown> => this.#entries.next();
   #closed = false;
 
   constructor({ bucket, entries, written }: EntrySource, view: EntryView, onClose: (cursor: LmdbEntryCursor) => void) {
@@ -387,7 +393,7 @@ class LmdbEntryCursor implements PinnedCursor {
   next(): boolean {
     if (this.#closed) return false;
     this.#view.bucket = this.#bucket;
-    if (this.#entries.next().done !== true) {
+    if (withStoreErrors(this.#step).done !== true) {
       if (this.#written !== null) addToDigest(this.#found, this.#bucket, this.key, this.#view.checksum);
       return true;
     }

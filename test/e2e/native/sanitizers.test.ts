@@ -9,11 +9,12 @@ import { temporaryDirOf } from "../../support/index.js";
 import { skip } from "./build.js";
 import { createCopy, plantInAllocator, runSanitized } from "./sanitized-copy.js";
 
-/** Together, these use LMDB and most unsafe Rust. None measures memory, or makes LMDB read a corrupt page. */
+/** Together, these use LMDB and most unsafe Rust. None measures memory. */
 const files = [
   "test/e2e/large/free-space",
   "src/storage/backend/backend",
   "src/storage/backend/compression",
+  "src/storage/backend/page-checks",
   "src/storage/snap/environment-from-file",
   "src/storage/snap/record-tree",
   "src/storage/wal/wal",

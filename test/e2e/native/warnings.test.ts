@@ -1,5 +1,5 @@
 /**
- * Checks that our C has no warnings. The build itself shows none, because the allocator is compiled as part of LMDB,
+ * Checks that our C has no warnings. The build itself shows none, because native/lmdb/ is compiled as part of LMDB,
  * which has many. LONG=1 adds the warnings that only the optimizer finds.
  */
 import assert from "node:assert/strict";
@@ -18,12 +18,14 @@ async function warningsOf(...args: string[]): Promise<string[]> {
   return stderr.split("\n").filter((line) => line.includes("warning: "));
 }
 
-test("the page allocator compiles without warnings, and a planted one is reported", async (t) => {
+test("our part of LMDB compiles without warnings, and a planted one is reported", async (t) => {
   const directory = temporaryDirOf(t);
   const flags = prepareLmdb(directory).flags.filter((flag) => flag !== "-w");
   const source = readFileSync(join(packageRoot, "native", "lmdb", "free-space.c"), "utf8");
   writeFileSync(join(directory, "free-space.c"), `${source}void planted(int planted) {}\n`);
-  const ours = (await warningsOf(...flags, join(directory, "mdb.c"))).filter((line) => /free.space/.test(line));
+  const ours = (await warningsOf(...flags, join(directory, "mdb.c"))).filter((line) =>
+    /free.space|page-checks/.test(line),
+  );
   assert.match(ours.join("\n"), /^.*unused parameter 'planted'.*$/);
 });
 
