@@ -5,8 +5,20 @@
  * Thread: main, at startup.
  */
 import { EntryType, silentLogger } from "../../platform/base/index.js";
-import type { ConfState } from "../../proto/index.js";
-import { formatConfState, MembershipStore, readConfChange, type Member } from "../../state/membership/index.js";
+import {
+  decodeClusterMemberAttrSetRequest,
+  RaftRequestFields,
+  RequestField,
+  type ConfState,
+} from "../../proto/index.js";
+import {
+  confChangesIn,
+  formatConfState,
+  MembershipStore,
+  readConfChange,
+  withLearners,
+  type Member,
+} from "../../state/membership/index.js";
 import { Bucket, MemoryBackend, metaKey } from "../../storage/backend/index.js";
 import type { ApplyReady } from "../requests/apply-client.js";
 import type { ReplayedLog } from "./bootstrap.js";
@@ -25,15 +37,35 @@ export function membershipAt(
 ): { members: Member[]; removed: ReadonlySet<bigint>; confState: ConfState } {
   const backend = new MemoryBackend();
   backend.put(Bucket.Meta, metaKey.confState, formatConfState(ready.confState ?? log.mark.confState));
-  const store = new MembershipStore({ backend, localId: 0n, clusterId: 0n, learnersMax, logger: silentLogger });
+  const earlierChanges = [...confChangesIn(log.batches, log.hardState?.commit ?? 0).values()];
+  const store = new MembershipStore({
+    backend,
+    localId: 0n,
+    clusterId: 0n,
+    learnersMax,
+    earlierChanges,
+    logger: silentLogger,
+  });
   for (const member of ready.members) store.members.set(member.id, member);
   for (const id of ready.removedMembers) store.removed.add(id);
   for (const batch of log.batches) {
     const last = Math.min(batch.lastIndex, lastIndex);
     for (let index = Math.max(batch.firstIndex, ready.consistentIndex + 1); index <= last; index++) {
+      if (batch.typeOf(index) === EntryType.Normal) applyAttributes(store, batch.dataOf(index));
       if (batch.typeOf(index) === EntryType.ConfChange) store.apply(readConfChange(batch.dataOf(index)));
       if (batch.typeOf(index) === EntryType.ConfChangeV2) store.applyJoint(batch.dataOf(index));
     }
   }
-  return { members: store.sortedMembers(), removed: store.removed, confState: store.confState! };
+  const members = store.sortedMembers();
+  return { members, removed: store.removed, confState: withLearners(store.confState!, members) };
+}
+
+const request = new RaftRequestFields();
+
+/** Applies an entry if it publishes a member's attributes. That adds a learner whose addition this member rejected. */
+function applyAttributes(store: MembershipStore, data: Uint8Array): void {
+  request.read(data, 0, data.length);
+  if (request.field !== RequestField.ClusterMemberAttrSet) return;
+  const { memberID, memberAttributes } = decodeClusterMemberAttrSetRequest(data, request.start, request.end);
+  store.setAttributes(memberID, memberAttributes?.name ?? "", memberAttributes?.clientUrls ?? []);
 }

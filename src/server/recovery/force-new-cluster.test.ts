@@ -6,14 +6,17 @@ import {
   ConfChangeType,
   decodeRaftConfChange,
   emptyConfState,
+  encodeInternalRaftRequest,
   encodeRaftConfChange,
   type ConfState,
 } from "../../proto/index.js";
 import {
   applyConfChange,
   applyJointChange,
+  confChangesIn,
   encodeSwap,
   formatMember,
+  formatPromoteContext,
   type Member,
 } from "../../state/membership/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
@@ -73,8 +76,33 @@ test("a sole voter keeps a write that follows the rejected addition of a voter",
   const context = formatMember({ ...member(1n), id: 2n });
   const data = encodeRaftConfChange({ type: ConfChangeType.AddNode, nodeId: 2n, context });
   log.entriesRecord(EntryBatch.single({ term: 1, index: 1, type: EntryType.ConfChange, data }));
-  log.entriesRecord(EntryBatch.single({ term: 1, index: 2, type: EntryType.Normal, data: Buffer.from("put") }));
+  log.entriesRecord(
+    EntryBatch.single({ term: 1, index: 2, type: EntryType.Normal, data: encodeInternalRaftRequest({ put: {} }) }),
+  );
   log.hardStateRecord({ term: 1, vote: 0n, commit: 1 });
   assert.equal(force(log, { ...emptyConfState, voters: [1n] }, 1n), null);
   assert.equal(log.hardState?.commit, 2);
+});
+
+test("removes a learner that this member accepted only when it started, whether or not it was promoted", () => {
+  const change = (type: ConfChangeType, context: Uint8Array) => ({
+    type: EntryType.ConfChange,
+    data: encodeRaftConfChange({ type, nodeId: 3n, context }),
+  });
+  const entries = [
+    change(ConfChangeType.AddLearnerNode, formatMember(member(3n, true))),
+    { type: EntryType.Normal, data: encodeInternalRaftRequest({ clusterMemberAttrSet: { memberID: 3n } }) },
+    change(ConfChangeType.AddNode, formatPromoteContext(3n)),
+  ];
+  const removedAt = (commit: number): unknown[] => {
+    const log = new ReplayedLog();
+    for (const [i, entry] of entries.entries())
+      log.entriesRecord(EntryBatch.single({ term: 1, index: i + 1, ...entry }));
+    log.hardStateRecord({ term: 1, vote: 0n, commit });
+    const removals = force(log, { ...emptyConfState, voters: [1n, 2n], learners: [4n] }, 1n)!;
+    return [...confChangesIn([removals], Infinity).values()].map(({ nodeId }) => nodeId);
+  };
+  assert.deepEqual(removedAt(3), [2n, 3n, 4n]);
+  assert.deepEqual(removedAt(2), [2n, 3n, 4n]);
+  assert.deepEqual(removedAt(1), [2n, 4n]);
 });
