@@ -206,6 +206,28 @@ test("a member without space for the leader's entries clears an alarm that it ha
   assert.deepEqual(harness.diskStates.at(-1), { low: false, isRaised: false, isBehind: true, isOverQuota: false });
 });
 
+test("a member that restarts without space for entries clears the alarm that its previous run did not see", async () => {
+  const harness = new Harness("0", 0);
+  harness.withdrawal.isQuorumFull = false;
+  await harness.disk.leave(0);
+  for (let polls = 0; polls < 20; polls++) {
+    harness.guard.admits(raftMessage("append"));
+    await harness.disk.leave(0);
+  }
+  assert.ok(harness.diskStates.some(({ low, isBehind }) => !low && isBehind));
+  assert.equal(harness.diskStates.at(-1)!.isBehind, false, "the attempts are limited");
+});
+
+test("a member that restarts on a low disk keeps its alarm until its peers have reported", async () => {
+  const harness = new Harness("0", 0, [{ memberId: 1n, alarm: noSpace }]);
+  harness.withdrawal.isQuorumFull = null;
+  await harness.disk.leave(0);
+  assert.equal(harness.diskStates.length, 0);
+  harness.withdrawal.isQuorumFull = false;
+  await harness.disk.leave(0);
+  assert.deepEqual(harness.diskStates, [{ low: false, isRaised: true, isBehind: false, isOverQuota: false }]);
+});
+
 test("a serving learner over its quota rejects its own clients' writes at once, and raises no alarm", () => {
   const harness = new Harness("1000", 1000);
   harness.view.isServingLearner = true;

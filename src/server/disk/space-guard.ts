@@ -116,6 +116,8 @@ export class SpaceGuard {
     if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(entries, isRecovering);
     if (this.#disk.admitEntries(entries, isRecovering)) return true;
     const { raft, symptoms } = this.#dependencies;
+    // These entries may include an alarm that the previous run proposed.
+    if (!this.#hasDropped) this.#blindClears = blindClearsMax;
     this.#hasDropped = true;
     if (this.#disk.settle(raft.commitIndex)) symptoms.droppedForSpace();
     return false;
@@ -214,6 +216,8 @@ export class SpaceGuard {
 
   /** Called after every poll of the disk, and when the need for the alarm changes. */
   #updateDiskAlarm(): void {
+    // The previous run's alarm may still be needed, which only the peers' reports can tell.
+    if (!this.#neededAlarm && this.#disk?.isLow === true && this.#dependencies.withdrawal.isQuorumFull === null) return;
     const low = (this.#neededAlarm = this.#needsAlarm);
     this.#blindClears = low && this.#hasDropped ? blindClearsMax : Math.max(0, this.#blindClears - 1);
     const [isRaised, isBehind] = [this.#isRaised, this.#blindClears > 0];
