@@ -13,9 +13,11 @@ import {
   type EtcdError,
 } from "../../proto/errors/index.js";
 import { Registry } from "../../platform/metrics/index.js";
-import { CallBatchReader, CallKind } from "../../platform/native/index.js";
+import { CallBatchReader, CallKind, MetadataTag } from "../../platform/native/index.js";
 import { encodeDeleteRangeRequest, encodePutRequest, encodeTxnRequest } from "../../proto/index.js";
 import { systemClock, type AuthListener, type EtcdServer } from "../../server/index.js";
+import { LoadAccounts } from "../load/load-accounts.js";
+import { Sampler } from "../load/sample.js";
 import { RequestLog } from "../request-stats.js";
 import { callRecord } from "./call-record.test-support.js";
 import { Dispatcher } from "./dispatcher.js";
@@ -89,14 +91,14 @@ class Harness {
   readonly #batches: Uint8Array[] = [];
   readonly #dispatcher: Dispatcher;
 
-  constructor() {
+  constructor({ loadAccounting = false } = {}) {
     const replies = {
       error: (callId: number, error: EtcdError) => this.errors.push({ callId, error }),
       respond: () => this.reached.push("respond"),
       message: () => this.reached.push("message"),
       flush: () => {},
     };
-    const config = { maxTxnOps: 128, electionTimeout: 1000, prefixRates: [], userRates: [] };
+    const config = { maxTxnOps: 128, electionTimeout: 1000, prefixRates: [], userRates: [], loadAccounting };
     const snapshots = {
       start: () => this.reached.push("snapshot") > 0,
       cancel: (callId: number) => this.reached.push(`snapshot ${callId} cancelled`),
@@ -362,6 +364,28 @@ test("passes on a burst of watch requests in runs, each request with the caller 
   const record = new CallBatchReader();
   for (record.reset(burst, burst.length); record.next();) record.caller = record.callId;
   assert.ok(harness.applyBatch.equals(burst));
+});
+
+test("load accounting counts every watch that a burst creates or cancels", (t) => {
+  const harness = new Harness({ loadAccounting: true });
+  harness.core.clusterVersion = "3.7.0";
+  t.mock.method(Sampler.prototype, "weigh", () => 1);
+  const { mock } = t.mock.method(LoadAccounts.prototype, "watchRecord");
+  const watch = methodIndex("/etcdserverpb.Watch/Watch");
+  harness.batch(callRecord(1, Uint8Array.of(), watch, CallKind.Call, "10.0.0.1:1", MetadataTag.RemoteAddress));
+  const accounts = mock.calls[0]!.this as LoadAccounts;
+  const totalsAfter = (count: number, tag: number): unknown[] => {
+    const request = callRecord(1, Uint8Array.of(tag, 0), watch, CallKind.Message);
+    harness.batch(Buffer.alloc(count * request.length, request));
+    const { rankings = [] } = accounts.report();
+    return ["watches-created", "watches"].map((name) => rankings.find(({ measure }) => measure === name)!.total);
+  };
+  const [create, cancel] = [0x0a, 0x12];
+  assert.deepEqual(totalsAfter(3000, create), [3000, 3000]);
+  assert.ok(mock.callCount() < 300, "the requests were accounted for in runs");
+  assert.deepEqual(totalsAfter(1000, cancel), [3000, 2000]);
+  assert.deepEqual(totalsAfter(3000, cancel), [3000, 0]);
+  assert.deepEqual(totalsAfter(1, create), [3001, 1]);
 });
 
 test("a run of messages ends at its limit, and before another stream, kind or tag, or an empty message", () => {
