@@ -259,8 +259,8 @@ export const alertsProgram = (): Promise<string | null> =>
 export const kubernetesObjectsProgram = (): Promise<string | null> =>
   goProgram("kubernetes-objects", join(packageRoot, "test", "e2e", "console", "kubernetes-objects"), fastCompileFlags);
 
-/** Replaces all occurrences of a text, of which there must be one, in a Go file or in the files of a directory. */
-type Edit = readonly [path: string, from: string, to: string];
+/** Replaces all occurrences of a text in a Go file or in the files of a directory. There must be exactly `count`. */
+type Edit = readonly [path: string, from: string, to: string, count: number];
 
 /** A package in another Go module whose tests are to be run. Paths are relative to that module. */
 interface GoTestPackage {
@@ -272,20 +272,23 @@ interface GoTestPackage {
   readonly edits: readonly Edit[];
 }
 
-const applyEdit = async (module: string, [path, from, to]: Edit): Promise<void> => {
+const applyEdit = async (module: string, [path, from, to, count]: Edit): Promise<void> => {
   const names = path.endsWith(".go") ? [""] : await readdir(join(module, path));
-  let isFound = false;
+  let found = 0;
   for (const file of names.map((name) => join(module, path, name))) {
     const text = await readFile(file, "utf8");
-    isFound ||= text.includes(from);
+    found += text.split(from).length - 1;
     await writeFile(file, text.replaceAll(from, to));
   }
-  if (!isFound) throw new Error(`${path} does not contain: ${from}`);
+  if (found !== count) throw new Error(`${path} has ${found} occurrences instead of ${count} of: ${from}`);
 };
 
-/** Returns a part of the cache key, so that changed edits cause a new build. */
+/** Returns a part of the cache key, so that changed edits cause a new build. Their counts do not affect it. */
 const hashOf = (tests: GoTestPackage): string =>
-  createHash("sha256").update(JSON.stringify(tests)).digest("hex").slice(0, 8);
+  createHash("sha256")
+    .update(JSON.stringify({ ...tests, edits: tests.edits.map((edit) => edit.slice(0, 3)) }))
+    .digest("hex")
+    .slice(0, 8);
 
 /** Builds a patched copy of another module's tests as a program. Returns its path, or null if Go is missing. */
 const goTestProgram = (name: string, source: string, tests: GoTestPackage): Promise<string | null> =>
@@ -319,6 +322,7 @@ export const apiserverTests = (part: "storage" | "factory"): Promise<string | nu
         "pkg/storage/etcd3/compact_test.go",
         "waitTimeout; {\n\t\tif clock.HasWaiters()",
         "time.Minute; {\n\t\tif clock.HasWaiters()",
+        1,
       ],
     ],
   });
@@ -341,21 +345,21 @@ export const etcdctlGuide = async (): Promise<string> =>
 const etcdTestEdits = {
   e2e: [],
   // This timeout includes starting the members, which takes longer on a busy machine.
-  common: [["common", "(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)"]],
+  common: [["common", "(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)", 33]],
   robustness: [
     // These four call our files in test/e2e/etcd-tests/.
-    ["framework/e2e/etcd_process.go", "<-ep.proxy.Ready():", "<-ep.proxy.Ready(): go discardErrors(ep.proxy)"],
-    ["robustness/failpoint/network.go", "return waitTillSnapshot(", "return fallBehind("],
-    ["robustness/report/wal.go", ":= ReadWAL(lg, dir)", ":= readAnyWAL(lg, dir)"],
-    ["robustness/main_test.go", "panicked := true", "defer report.KeepSegments(c)()\npanicked := true"],
+    ["framework/e2e/etcd_process.go", "<-ep.proxy.Ready():", "<-ep.proxy.Ready(): go discardErrors(ep.proxy)", 1],
+    ["robustness/failpoint/network.go", "return waitTillSnapshot(", "return fallBehind(", 1],
+    ["robustness/report/wal.go", ":= ReadWAL(lg, dir)", ":= readAnyWAL(lg, dir)", 1],
+    ["robustness/main_test.go", "panicked := true", "defer report.KeepSegments(c)()\npanicked := true", 1],
     // Neither server is built with etcd's internal failpoints.
-    ["robustness/scenarios/scenarios.go", "WithGoFailEnabled(true)", "WithGoFailEnabled(false)"],
+    ["robustness/scenarios/scenarios.go", "WithGoFailEnabled(true)", "WithGoFailEnabled(false)", 7],
     // If there are two server binaries, every cluster mixes them.
-    ["robustness/scenarios/scenarios.go", "Weight: 60}", "Weight: 0}"],
+    ["robustness/scenarios/scenarios.go", "Weight: 60}", "Weight: 0}", 1],
     // If a MemberAdd takes effect after this timeout, all further attempts fail.
-    ["robustness/failpoint/cluster.go", "WithTimeout(ctx, time.Second)", "WithTimeout(ctx, 15*time.Second)"],
-    // A low request rate is not a failure.
-    ["robustness/traffic/traffic.go", 't.Errorf("Requiring minimal', 't.Logf("Requiring minimal'],
+    ["robustness/failpoint/cluster.go", "WithTimeout(ctx, time.Second)", "WithTimeout(ctx, 15*time.Second)", 1],
+    // A low request rate says that the machine is slow, not that the history is wrong.
+    ["robustness/traffic/traffic.go", 't.Errorf("Requiring minimal', 't.Logf("Requiring minimal', 1],
   ],
 } as const satisfies Record<string, readonly Edit[]>;
 
