@@ -283,6 +283,6 @@ test("visits a lease's keys in order and in slices, without allocating a copy of
   });
   const visitedAtPauses = Array.from(steps, () => visited.length);
   assert.deepEqual(visited, names.sort());
-  assert.deepEqual(visitedAtPauses, [...Array.from({ length: 12 }, () => 0), 4000, 8000]);
+  assert.deepEqual(visitedAtPauses, [...Array.from({ length: 13 }, () => 0), 4000, 8000]);
   assert.ok(buffers.size < 5, `${buffers.size} buffers`);
 });
