@@ -49,7 +49,7 @@ const headFile = "0-head.json";
 /** Formats a time for a file name, such as "20261220T081735.123Z". */
 const nameTime = (ms: number): string => new Date(ms).toISOString().replace(/[-:]/g, "");
 const parseNameTime = (text: string): number =>
-  Date.parse(text.replace(/^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)/, "$1-$2-$3T$4:$5:"));
+  Date.parse(`${text.slice(0, 4)}-${text.slice(4, 6)}-${text.slice(6, 11)}:${text.slice(11, 13)}:${text.slice(13)}`);
 const nameIndex = (index: number): string => String(index).padStart(16, "0");
 
 /** Formats a time as `--to-time` accepts it. */
@@ -83,7 +83,17 @@ export function logName(history: string, { firstIndex, index, revision, timeMs }
 }
 
 /** Returns the directories that hold files of a backup. */
-export const directoriesOf = (names: readonly string[]): string[] => [...filesByDirectory(names).keys()];
+export function directoriesOf(names: readonly string[]): string[] {
+  const found = new Set<string>();
+  for (const name of names) {
+    const directory = parentOf(name);
+    if (found.has(directory) || !historyNamePattern.test(directory)) continue;
+    if (name === headName(directory) || parseFileName(name) !== null) found.add(directory);
+  }
+  return [...found];
+}
+
+const parentOf = (name: string): string => name.slice(0, Math.max(0, name.lastIndexOf("/")));
 
 /**
  * Groups file names by backup history, and ignores those that are not part of a backup. `heads` holds each directory's
@@ -114,14 +124,10 @@ export function historiesOf(names: readonly string[], heads: ReadonlyMap<string,
 const isLog = (file: StoredSnapshot | StoredLog): file is StoredLog => "firstIndex" in file;
 
 function filesByDirectory(names: readonly string[]): Map<string, (StoredSnapshot | StoredLog)[]> {
-  const found = new Map<string, (StoredSnapshot | StoredLog)[]>();
+  const found = new Map<string, (StoredSnapshot | StoredLog)[]>(directoriesOf(names).map((each) => [each, []]));
   for (const name of names) {
-    const [directory = "", file = "", ...rest] = name.split("/");
     const stored = parseFileName(name);
-    if (rest.length > 0 || !historyNamePattern.test(directory) || (stored === null && file !== headFile)) continue;
-    const files = found.get(directory) ?? [];
-    found.set(directory, files);
-    if (stored !== null) files.push(stored);
+    if (stored !== null) found.get(parentOf(name))?.push(stored);
   }
   return found;
 }
@@ -131,7 +137,7 @@ export function parseFileName(name: string): StoredSnapshot | StoredLog | null {
   const [, first, last, revision, time, kind] = fileNamePattern.exec(name.slice(name.lastIndexOf("/") + 1)) ?? [];
   if (time === undefined || (kind === "db") !== (first === undefined)) return null;
   const point = { name, index: Number(last), revision: Number(revision), timeMs: parseNameTime(time) };
-  return first === undefined ? point : { ...point, firstIndex: Number(first) };
+  return first === undefined ? point : Object.assign(point, { firstIndex: Number(first) });
 }
 
 /** Returns the directories that hold a backup's files but are ignored, because they are not named like a history. */

@@ -48,12 +48,12 @@ interface ModelCounts {
 const isAboutFiles = ({ details }: BackupFileProblem): boolean =>
   details.some((detail) => !detail.startsWith("entries"));
 
-const directoryOf = (name: string): string => name.split("/")[0]!;
+const directoryOf = (name: string): string => name.slice(0, name.indexOf("/"));
 
 /** Returns the first and last index in a file's name. A snapshot has first = 0. */
 function indexesOf(name: string): readonly [number, number] {
-  const [a, b] = name.split("/")[1]!.split("-").map(Number) as [number, number];
-  return name.endsWith(".log") ? [a, b] : [0, a];
+  const [, a, b] = /\/0*(\d+)-0*(\d+)-/.exec(name)!;
+  return name.endsWith(".log") ? [Number(a), Number(b)] : [0, Number(a)];
 }
 
 class ModelRun {
@@ -245,6 +245,7 @@ class ModelRun {
   /** A cluster may change another's directory only if everything in it is part of its own log. */
   #checkOwnership(cluster: ModelCluster, directory: string): void {
     const writer = this.#writers.get(directory) ?? cluster;
+    if (writer === cluster) return;
     const last = this.#lastListed(directory);
     if (last > 0 && writer.log[last - 1]?.state.hash !== cluster.log[last - 1]?.state.hash)
       this.#violation ??= "a cluster changed the backup of another history";
@@ -267,7 +268,7 @@ class ModelRun {
     const windowMs = this.#clock.monotonicMs - settings.retentionMs;
     const oldestInWindow = cluster.log.findLastIndex(({ monotonicMs }) => monotonicMs < windowMs) + 1;
     const directories = [...this.#directories()].filter((each) => this.#writers.get(each) === cluster);
-    const after = [directoryOf(name), ...directories].map((directory) => this.#restorable(directory, name));
+    const after = [...new Set([directoryOf(name), ...directories])].map((each) => this.#restorable(each, name));
     for (const index of this.#restorable(directoryOf(name)))
       if (index >= oldestInWindow && !after.some((states) => states.has(index)))
         this.#violation ??= "retention removed a restorable state inside the window";
