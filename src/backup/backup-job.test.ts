@@ -209,6 +209,57 @@ describe("retention", () => {
     await assertCurrent(cluster);
   });
 
+  /** Returns a cluster that has just stored its third snapshot. The first one expires before the next poll. */
+  async function aboutToPrune(): Promise<ModelCluster> {
+    const cluster = await backedUp();
+    await write(cluster, 1, hour);
+    await cluster.poll(0);
+    await write(cluster, 1, settings.retentionMs - 1);
+    await cluster.poll(0);
+    cluster.clock.advance(1);
+    assert.equal(cluster.store.named(".db").length, 3);
+    return cluster;
+  }
+
+  for (const fault of ["deleted", "corrupted"]) {
+    test(`keeps the older files if the snapshot that replaces them is ${fault} while the head is rewritten`, async () => {
+      const cluster = await aboutToPrune();
+      const { store } = cluster;
+      const revision = cluster.last.revision - 1;
+      const [, base = ""] = store.named(".db");
+      await cluster.poll(0);
+      if (fault === "deleted") store.files.delete(base);
+      else store.flipByte(base);
+      await cluster.sync();
+      assert.equal((await restore(store, { revision })).state.revision, revision);
+      assert.ok(cluster.failures.some((failure) => failure.includes(base)));
+    });
+  }
+
+  function rejectHeadWrites(call: string, name: string): void {
+    if (call === "write" && name.endsWith(".json")) throw new Error("store fault");
+  }
+
+  test("retries a failed write of the head first, so that expired snapshots do not count as missing", async () => {
+    const cluster = await aboutToPrune();
+    cluster.store.before = rejectHeadWrites;
+    await cluster.sync();
+    assert.deepEqual((await verified(cluster)).errors, []);
+    cluster.store.before = () => {};
+    await cluster.poll(0);
+    assert.equal(cluster.store.named(".db").length, 2);
+    await cluster.elect(1).sync();
+    assert.deepEqual(cluster.fileProblems, []);
+  });
+
+  test("deletes expired files even if the head can never be overwritten", async () => {
+    const cluster = await aboutToPrune();
+    cluster.store.before = rejectHeadWrites;
+    await write(cluster, 10);
+    assert.equal(cluster.store.named(".db").length, 2);
+    await assertCurrent(cluster);
+  });
+
   for (const years of [1, -1]) {
     test(`deletes nothing early, and snapshots continue, when the clock jumps by ${years} year`, async () => {
       const cluster = await backedUp();

@@ -54,6 +54,11 @@ const snapshotRetryMs = { min: 10_000, max: 30 * 60_000 };
 const catchUpPollsMax = 100;
 /** Deletion of obsolete backup files is abandoned after this many failures in one pass. */
 const failedDeletesMax = 100;
+/**
+ * Maximum number of times that a failed write of the head file is retried before expired files are deleted anyway. A
+ * store that forbids overwriting that file would otherwise fill up.
+ */
+const headRetriesMax = 10;
 
 /** A snapshot file that is being produced. */
 export interface SnapshotStream extends Point {
@@ -151,6 +156,8 @@ export class BackupJob {
    */
   #isSealed = false;
   #isHeadDue = false;
+  /** Whether the last write of the head file succeeded. */
+  #isHeadStored = false;
   /** The small log files at the end of the history, which are candidates for merging. */
   #recent: RecentLog[] = [];
   #restorableMs: number | null = null;
@@ -353,7 +360,7 @@ export class BackupJob {
       this.#isHeadDue = false;
       // The log files are usable without the history's head file, so a store that forbids overwriting that file must
       // not stop the backup.
-      await this.#attempt(async () => claim.head.write(await source.lineage()));
+      this.#isHeadStored = await this.#attempt(async () => claim.head.write(await source.lineage()));
       await this.#mergeRecent(claim, !hasMore);
     }
   }
@@ -518,10 +525,12 @@ export class BackupJob {
     if (base === undefined) return;
     const expired = expiredFiles(history!, base);
     if (expired.length === 0) return;
-    // If this snapshot is corrupt, restores within the retention period depend on the older files.
-    await checkSnapshot(history!, base, this.#writer.read(base.name));
     // The history's stored head file must not name a deleted snapshot, which would then count as missing.
     if (ages.forget(expired)) await this.#flush(id);
+    for (let retries = 0; !this.#isHeadStored && retries < headRetriesMax; retries++) await this.#flush(id);
+    // If this snapshot is corrupt or missing, restores within the retention period depend on the older files. The check
+    // comes last, because its result could become outdated during any wait.
+    await checkSnapshot(history!, base, this.#writer.read(base.name));
     await this.#delete(expired);
     this.#claim?.head.forgetUpTo(base.index);
   }

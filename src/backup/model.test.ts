@@ -12,8 +12,12 @@ import { chooseSeeds } from "../platform/base/seed.test-support.js";
 import { runModel } from "./model-run.test-support.js";
 
 const seedCount = process.env["LONG"] === "1" ? 2000 : 32;
-/** 1570: the clock goes back within a log file that no head records. */
-const regressionSeeds = [1570];
+const regressionSeeds = [
+  // The clock goes back within a log file that no head records.
+  1570,
+  // The oldest snapshot that retention keeps disappears while the head is rewritten.
+  226615022,
+];
 const seeds = chooseSeeds(seedCount, regressionSeeds);
 
 test("every restore equals the source or fails, and retention keeps the window", async () => {
@@ -89,7 +93,7 @@ const mutations: readonly Mutation[] = [
     bug: "a corrupt snapshot has no fallback",
     edits: [["restore", "return usable.toReversed();", "return usable.slice(-1);"]],
     detectedAs: /failed although intact files/,
-    firstSeed: 1,
+    firstSeed: 5,
   },
   {
     bug: "a snapshot's name is trusted",
