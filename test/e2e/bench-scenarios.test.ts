@@ -51,3 +51,15 @@ test("the empty pipeline serves puts with and without an apply thread", { skip }
   const page = readFileSync(join(packageRoot, "bench", "results", "benchmarks.md"), "utf8");
   assert.equal(page.match(/^\| empty pipeline[a-z, ]* \| [\d.]+ \| [\d.]+ × \|/gm)?.length, 4);
 });
+
+// It writes the same file as the previous test, so the two must not run concurrently.
+test("--page prints the selected figures as Markdown tables", { skip }, async () => {
+  const short = ["--turns=1", "--scale=0.02", "--seconds=0.5", "--warmup=0.1", "--content=2000"];
+  const parts = ["small-kubernetes", "kubernetes-minutes", "one-member"];
+  const args = [main, "--page", `--only=${parts.join()}`, ...short];
+  const { code, stdout, stderr } = await runProgram(process.execPath, args, { env: process.env });
+  assert.equal(code, 0, stderr);
+  assert.deepEqual(stdout.match(/(?<=^## ).*/gm), parts);
+  assert.match(stdout, /^\| resident memory when empty, MiB \| [\d.]+ \| [\d.]+ \| [\d.]+ × \|$/m);
+  assert.doesNotMatch(stdout, /\| – \|/);
+});

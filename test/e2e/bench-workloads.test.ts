@@ -35,17 +35,6 @@ test("a kube-apiserver's requests take at least the round trip between members",
     assert.ok(readings["mean"]! >= 20 && readings["cpu"]! > 0, JSON.stringify(readings));
 });
 
-test("--page prints the selected figures as Markdown tables", longOnly, async () => {
-  const short = ["--turns=1", "--scale=0.02", "--seconds=0.5", "--warmup=0.1", "--content=2000"];
-  const parts = ["small-kubernetes", "kubernetes-minutes", "one-member"];
-  const args = [main, "--page", `--only=${parts.join()}`, ...short];
-  const { code, stdout, stderr } = await runProgram(process.execPath, args, { env: process.env });
-  assert.equal(code, 0, stderr);
-  assert.deepEqual(stdout.match(/(?<=^## ).*/gm), parts);
-  assert.match(stdout, /^\| resident memory when empty, MiB \| [\d.]+ \| [\d.]+ \| [\d.]+ × \|$/m);
-  assert.doesNotMatch(stdout, /\| – \|/);
-});
-
 test("loads the JSON gateway with each HTTP server", longOnly, async () => {
   const [ours, etcd] = await bench("gateway");
   for (const call of ["range", "put"]) {
