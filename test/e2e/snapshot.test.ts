@@ -60,7 +60,11 @@ const put = (port: number, key: string, value: Uint8Array): Promise<JsonObject> 
 /** Writes keys with several revisions, tombstones, and empty and large values. */
 const fill = async (port: number): Promise<void> => {
   const writes: Promise<unknown>[] = [];
-  for (let i = 0; i < 3000; i++) writes.push(put(port, `key ${i % 1700}`, Buffer.alloc((i * 37) % 900, i)));
+  for (let i = 0; i < 3000; i++) {
+    writes.push(put(port, `key ${i % 1700}`, Buffer.alloc((i * 37) % 900, i)));
+    // On a busy machine, a longer queue could exceed the request timeout.
+    if (writes.length === 100) await Promise.all(writes.splice(0));
+  }
   for (const bytes of [4096, 70_000, 1_400_000]) writes.push(put(port, `large ${bytes}`, Buffer.alloc(bytes, 7)));
   await Promise.all(writes);
   await call(port, "KV/DeleteRange", { key: base64("key 1"), range_end: base64("key 2") });
