@@ -3,6 +3,7 @@
  * configuration alone. A member that joins an existing cluster gets it from that cluster, to which it must have been
  * added first (`member add`).
  */
+import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import {
@@ -61,8 +62,7 @@ export async function planMember(
       );
     }
   }
-  if (config.initialClusterState === "existing")
-    return joinCluster(members, self, await fetchCompatibleCluster(network, peers), names);
+  if (config.initialClusterState === "existing") return joinCluster(members, self, network, names);
   await checkAdvertised(config, self, names);
   const runningCluster = peers.length === 0 ? null : await fetchClusterMembers(network, peers);
   const existing = runningCluster?.members.find(({ id }) => id === self.id);
@@ -115,10 +115,29 @@ async function fetchCompatibleCluster(network: PeerNetwork, peers: readonly Memb
 }
 
 /**
- * Joins an existing cluster. The configuration must list exactly the cluster's members, matched by peer URLs. The IDs
- * come from the cluster.
+ * Joins an existing cluster. The first peer to respond may not have applied this member's addition yet, so a mismatch
+ * is checked against a linearizable read. That read cannot come first, because the quorum may need this member.
  */
 async function joinCluster(
+  configured: readonly Member[],
+  self: Member,
+  network: PeerNetwork,
+  names: StartupResolver,
+): Promise<NewMember> {
+  const peers = configured.filter((member) => member !== self);
+  const cluster = await fetchCompatibleCluster(network, peers);
+  try {
+    return await matchMembers(configured, self, cluster, names);
+  } catch (error) {
+    if (!(error instanceof BootstrapError)) throw error;
+    const current = await fetchClusterMembers(network, peers, { isLinearizable: true });
+    if (current?.clusterId !== cluster.clusterId || isDeepStrictEqual(current, cluster)) throw error;
+    return matchMembers(configured, self, current, names);
+  }
+}
+
+/** Returns the identity of `self`. The configuration must list exactly the cluster's members, matched by peer URLs. */
+async function matchMembers(
   configured: readonly Member[],
   self: Member,
   { clusterId, members }: ClusterMembers,

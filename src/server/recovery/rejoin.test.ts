@@ -24,10 +24,12 @@ const newId = 100n;
 
 /** Returns ports on which each peer lists `membersAt(id)`. Only those in `quorum` can read linearizably, or replace. */
 function portsWith(membersAt: (id: bigint) => Member[], quorum = [2n, 3n]): JoinPorts {
-  const sendRequest: PeerNetwork["sendRequest"] = ({ id }, { topic }, done) => {
+  const sendRequest: PeerNetwork["sendRequest"] = ({ peerURLs }, { topic }, done) => {
+    // A peer from --initial-cluster has a computed ID.
+    const id = BigInt(new URL(peerURLs[0]!).hostname.slice(1));
     const respond = (value: unknown): void => done({ value } as Parameters<typeof done>[0]);
     if (topic === "members") respond({ clusterId: 9n, members: membersAt(id) });
-    else if (quorum.includes(id)) respond(topic === "replaceMember" && newId);
+    else if (topic !== "version" && quorum.includes(id)) respond(topic === "replaceMember" && newId);
     else done(null);
   };
   const config = { ...makeConfig(new Map()), name: "m1", initialCluster: "m1=http://m1:2380,m2=http://m2:2380" };
@@ -126,4 +128,20 @@ test("an empty member joins as the learner that its earlier request has added, i
     connect: () => ({ invoke: () => Promise.resolve(response as never), close: () => {} }),
   };
   for (const ports of [throughPeer, throughClientApi]) assert.equal((await rejoin(cluster, self, ports))?.memberId, 7n);
+});
+
+test("an added member joins although the first peer to respond has not applied its addition", async () => {
+  const initialCluster = ["m1", "m2", "m3"].map((name) => `${name}=http://${name}:2380`).join();
+  const join = (outdated: Member[], current: Member[], quorum: bigint[]) => {
+    const ports = portsWith((peer) => (peer === 2n ? outdated : current), quorum);
+    const config = { ...ports.config, initialCluster, initialClusterState: "existing" } as const;
+    return planMember({ ...ports, config }, { isRejoining: false });
+  };
+  const [replaced, removed, added] = [listing(1n, {}), [member(2n), member(3n)], listing(7n, unstarted)];
+  assert.equal((await join(removed, added, [3n])).memberId, 7n);
+  assert.equal((await join(replaced, added, [3n])).memberId, 7n);
+  assert.equal((await join(added, added, [])).memberId, 7n);
+  await assert.rejects(join(removed, removed, [3n]), /member count is unequal/);
+  await assert.rejects(join(removed, listing(7n, {}), [3n]), /already been bootstrapped/);
+  await assert.rejects(join(listing(7n, {}), added, []), /already been bootstrapped/);
 });

@@ -55,11 +55,8 @@ export async function rejoin(cluster: ClusterMembers, self: Member, ports: JoinP
  * peers that have completed a linearizable read count. A quorum may need a voter, so there every peer that responds does.
  */
 async function isStillUnstarted(entry: Member, members: readonly Member[], network: PeerNetwork): Promise<boolean> {
-  const membersAt = async (peer: Member): Promise<readonly Member[]> => {
-    // etcd too serves this request after a linearizable read.
-    if (entry.isLearner && (await requestFromPeer(network, peer, { topic: "downgradeEnabled" })) === null) return [];
-    return (await fetchClusterMembers(network, [peer]))?.members ?? [];
-  };
+  const membersAt = async (peer: Member): Promise<readonly Member[]> =>
+    (await fetchClusterMembers(network, [peer], { isLinearizable: entry.isLearner }))?.members ?? [];
   const lists = await Promise.all(members.filter((member) => member !== entry).map(membersAt));
   const listed = lists.flat().filter((member) => urlsOf(member) === urlsOf(entry));
   if (listed.length === 0)
