@@ -7,6 +7,8 @@ import type { SuiteResult } from "../suites/run-suite.js";
 export interface Attempt extends Checkout {
   readonly stage: string;
   readonly seed: number;
+  /** A description of the machine. A run may continue on another one. */
+  readonly host: string;
   /** An attempt is recorded as interrupted before it starts. */
   readonly outcome: "interrupted" | "passed" | "failed";
   /** The user's reason for repeating a failed stage. */

@@ -63,7 +63,7 @@ describe("the table", () => {
 /** A repository with three stages. Each records its seed, and then runs a script that the test can set. */
 class Project {
   readonly root: string;
-  readonly scripts: Record<string, string> = {};
+  readonly scripts: Record<string, string> = { release: 'mkdir "$PROGRAMS"' };
   readonly stages: Stage[];
 
   constructor(t: TestContext) {
@@ -120,6 +120,15 @@ describe("the driver", () => {
       requireSummary(project.root),
       new RegExp(`^\\| a \\| passed \\| \\w+ \\| ${project.seeds["a"]} `, "m"),
     );
+  });
+
+  test("continues from a copy of the journal, with a new build of the release", async (t) => {
+    const [first, second] = [new Project(t), new Project(t)];
+    await first.qualify(["release", "b"]);
+    const journal = join(".build", "qualify", "journal.json");
+    writeFile(join(second.root, journal), readFileSync(join(first.root, journal), "utf8"));
+    assert.equal(await second.qualify(), "passed release a");
+    requireSummary(second.root);
   });
 
   test("keeps results after a change to documentation, and takes new seeds after any other", async (t) => {

@@ -1,6 +1,6 @@
 /** Runs the stages that the checked-out sources have yet to pass, and records their results. */
 import { spawnSync } from "node:child_process";
-import { appendFileSync, mkdirSync } from "node:fs";
+import { appendFileSync, existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { ReleaseError, writeFile } from "../../scripts/release/host.js";
 import { readCheckout, summaryPath, type Checkout } from "../../scripts/release/qualification.js";
@@ -9,8 +9,8 @@ import { resultLine } from "../suites/run.js";
 import { runConcurrently } from "../suites/scheduler.js";
 import type { Suite } from "../suites/suites.js";
 import { Journal, type Attempt } from "./journal.js";
-import { releaseStage, suitesOf, type Stage } from "./stage.js";
-import { summaryOf } from "./summary.js";
+import { programsIn, releaseStage, suitesOf, type Stage } from "./stage.js";
+import { describeHost, summaryOf } from "./summary.js";
 
 const isPass = ({ counts }: SuiteResult): boolean => counts.passed > 0 && counts.failed + counts.skipped === 0;
 
@@ -40,7 +40,7 @@ export class Qualification {
    * runs again only with `retryReason`.
    */
   async run(names: readonly string[], retryReason?: string): Promise<boolean> {
-    const pending = this.#select(names).filter(({ name }) => this.#outcomeOf(name) !== "passed");
+    const pending = this.#select(names).filter(({ name }) => this.#isPending(name));
     const missing = pending.flatMap(({ needs = [] }) => needs).filter((program) => !isInstalled(program));
     if (missing.length > 0) throw new ReleaseError(`install these programs first: ${[...new Set(missing)].join(", ")}`);
     for (const stage of pending) {
@@ -73,6 +73,11 @@ export class Qualification {
     return this.#attemptsAt(name).at(-1)?.outcome;
   }
 
+  /** The release is built again if its programs are missing, as on a machine that has only a copy of the journal. */
+  #isPending(name: string): boolean {
+    return this.#outcomeOf(name) !== "passed" || (name === releaseStage && !existsSync(programsIn(this.#directory)));
+  }
+
   async #runStage(stage: Stage, reason: string | undefined): Promise<void> {
     const { name, minutes, concurrency = 2 } = stage;
     const seed = this.#journal.nextSeed(name, this.#checkout.sources);
@@ -86,6 +91,7 @@ export class Qualification {
         ...this.#checkout,
         stage: name,
         seed,
+        host: describeHost(),
         outcome,
         reason,
         seconds: (performance.now() - startMs) / 1000,

@@ -9,7 +9,7 @@ export const releaseStage = "release";
 export type Part =
   /** Prefixes of the paths of test files. A file belongs to the parts, in any stage, with the longest one that matches. */
   (
-    | { readonly tests: readonly string[] }
+    | { readonly tests: readonly string[]; readonly nodeVersion?: string }
     /** The name of a suite in ../suites/suites.ts that is not a list of test files. */
     | { readonly suite: string }
     | { readonly name: string; readonly command: readonly [string, ...string[]] }
@@ -34,6 +34,8 @@ interface Context {
   readonly directory: string;
 }
 
+export const programsIn = (directory: string): string => join(directory, "programs");
+
 /** Variables that shorten a test or change its subject. A stage does not inherit them from the caller. */
 const testVariables = [
   ...["ALERTS", "BUNDLED_NODE", "HTTP_SERVER", "MEMBER_CORES", "OURS", "PROGRAMS", "RELEASE", "UPDATE"],
@@ -44,7 +46,7 @@ const testVariables = [
 function environmentOf({ isSourceOnly = false }: Stage, { seed, directory }: Context): NodeJS.ProcessEnv {
   return {
     ...Object.fromEntries(testVariables.map((name) => [name, undefined])),
-    ...(!isSourceOnly && { RELEASE: join(directory, "release"), PROGRAMS: join(directory, "programs") }),
+    ...(!isSourceOnly && { RELEASE: join(directory, "release"), PROGRAMS: programsIn(directory) }),
     CI: "true",
     LONG: "1",
     SEED: String(seed),
@@ -70,7 +72,9 @@ function suitesOfPart(part: Part, prefixes: readonly string[]): Suite[] {
     return part.tests.includes(prefixes.find((prefix) => path.startsWith(prefix)) ?? "");
   };
   return runnerSuites.flatMap((suite) =>
-    suite.kind === "node" && suite.files.some(isIncluded) ? [{ ...suite, files: suite.files.filter(isIncluded) }] : [],
+    suite.kind === "node" && suite.files.some(isIncluded)
+      ? [{ ...suite, files: suite.files.filter(isIncluded), nodeVersion: part.nodeVersion }]
+      : [],
   );
 }
 

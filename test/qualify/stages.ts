@@ -4,9 +4,12 @@
  */
 import { cycleLength } from "../e2e/comparison/schedule.js";
 import { mutations } from "../simulation/mutations.js";
+import { bundledNodeVersion } from "../support/node-cache.js";
 import { releaseStage, type Part, type Stage } from "./stage.js";
 
 const tests = (...prefixes: string[]): Part => ({ tests: prefixes });
+/** For tests that run the server's code in their own process. */
+const onBundledNode = (...prefixes: string[]): Part => ({ tests: prefixes, nodeVersion: bundledNodeVersion });
 const e2e = (...prefixes: string[]): Part => tests(...prefixes.map((prefix) => `test/e2e/${prefix}`));
 const suites = (...names: string[]): Part[] => names.map((suite) => ({ suite }));
 
@@ -51,14 +54,14 @@ export const stages: readonly Stage[] = [
     minutes: 17,
     isSourceOnly: true,
     needs: ["strace"],
-    parts: () => [tests("src/", "test/exhaustive/", "test/scenario/")],
+    parts: () => [onBundledNode("src/", "test/exhaustive/", "test/scenario/")],
   },
   {
     name: "simulation",
     minutes: 18,
     isSourceOnly: true,
     parts: (seed) => [
-      tests("test/simulation/"),
+      onBundledNode("test/simulation/"),
       simulator("simulate", `--first=${seed}`, "--seeds=2000", "--no-coverage"),
     ],
   },

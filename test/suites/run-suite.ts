@@ -3,10 +3,11 @@
  * group is killed, including servers that tests started.
  */
 import { spawn, type ChildProcess, type StdioOptions } from "node:child_process";
-import { basename } from "node:path";
+import { basename, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { packageRoot } from "../../src/platform/base/index.js";
+import { nodeBinDir } from "../support/node-cache.js";
 import { retryPrefix } from "../support/retries.js";
 import { endedCpuMs } from "./child-cpu.js";
 import type { NodeSuiteMessage } from "./node-suite.js";
@@ -47,10 +48,10 @@ export function killRunning(): void {
 /** Receives a suite's output. */
 export type Write = (text: string) => void;
 
-function commandOf(
+async function commandOf(
   suite: Suite,
   stallSeconds: number,
-): { command: string; args: readonly string[]; stdio: StdioOptions } {
+): Promise<{ command: string; args: readonly string[]; stdio: StdioOptions }> {
   switch (suite.kind) {
     case "node": {
       const args = [
@@ -61,7 +62,9 @@ function commandOf(
         String(stallSeconds),
         ...suite.files,
       ];
-      return { command: process.execPath, args, stdio: ["ignore", "pipe", "pipe", "ipc"] };
+      const directory = suite.nodeVersion === undefined ? null : await nodeBinDir(suite.nodeVersion);
+      const command = directory === null ? process.execPath : join(directory, "node");
+      return { command, args, stdio: ["ignore", "pipe", "pipe", "ipc"] };
     }
     case "cargo":
       return { command: "cargo", args: suite.args, stdio: ["ignore", "pipe", "pipe"] };
@@ -145,11 +148,11 @@ function environmentOf(suite: Suite): NodeJS.ProcessEnv {
   return { ...env, ...suite.env };
 }
 
-/** Runs the suite. Never throws: any problem counts as at least one failure in the result. */
+/** Runs the suite. Throws if its Node.js cannot be downloaded. Any other problem counts as a failure in the result. */
 export async function runSuite(suite: Suite, write: Write, stallSeconds = stallSecondsMax): Promise<SuiteResult> {
   const counts: Counts = { passed: 0, failed: 0, skipped: 0 };
   const start = performance.now();
-  const { command, args, stdio } = commandOf(suite, stallSeconds);
+  const { command, args, stdio } = await commandOf(suite, stallSeconds);
   const child = spawn(command, args, { cwd: packageRoot(), env: environmentOf(suite), stdio, detached: true });
   running.add(child);
   const state: State = { counts, retries: 0, files: new Set() };

@@ -35,6 +35,8 @@ export type Suite =
       readonly isRetried?: boolean;
       /** Whether members run on the Node.js that releases bundle. The extended tier runs such a suite in full. */
       readonly usesBundledNode?: boolean;
+      /** The version of Node.js that runs the test files themselves. Default: that of the runner. */
+      readonly nodeVersion?: string | undefined;
     })
   | (Common & { readonly kind: "cargo"; readonly args: readonly string[] })
   | (Common & { readonly kind: "command"; readonly command: string; readonly args: readonly string[] });
