@@ -23,10 +23,10 @@ import {
   type NewMember,
 } from "./bootstrap.js";
 import { discoverCluster } from "./discovery.js";
-import { fetchClusterMembers, requestFromPeer } from "./peer-requests.js";
+import { fetchClusterMembers, refreshClusterMembers, requestFromPeer } from "./peer-requests.js";
 import { StartupResolver } from "./peer-url-match.js";
 import type { JoinPorts } from "../recovery/ports.js";
-import { hasStarted, rejoin, replaceSelf } from "../recovery/rejoin.js";
+import { hasStarted, rejoin, replaceSelf, urlsOf } from "../recovery/rejoin.js";
 import { clusterFromDns } from "./srv.js";
 import { waitForPeers } from "./wait-for-peers.js";
 
@@ -53,7 +53,8 @@ export async function planMember(
     const cluster = await fetchClusterMembers(network, peers);
     // A member can vote and acknowledge entries before the cluster lists it as started, so no listed ID is safe then.
     if (cluster !== null && isRejoining) return replaceSelf(cluster, self, ports);
-    const rejoined = cluster === null ? null : await rejoin(cluster, self, ports);
+    const rejoined =
+      cluster === null ? null : await rejoin(await refreshIfUnlisted(cluster, self, network), self, ports);
     if (rejoined !== null) return rejoined;
     if (isRejoining) {
       throw new BootstrapError(
@@ -71,6 +72,12 @@ export async function planMember(
   const discovered = await discoverCluster(config, { memberId: self.id, self: spec.members, logger });
   const cluster = initialMembers(config, { members: discovered, token: spec.token });
   return planFoundingMember(cluster.members, cluster.self);
+}
+
+/** Returns `cluster` if it lists `self`, and otherwise a later list. A member that was just added keeps its ID. */
+async function refreshIfUnlisted(cluster: ClusterMembers, self: Member, network: PeerNetwork): Promise<ClusterMembers> {
+  if (cluster.members.some((member) => urlsOf(member) === urlsOf(self))) return cluster;
+  return refreshClusterMembers(network, cluster.members, cluster);
 }
 
 /**
@@ -116,7 +123,7 @@ async function fetchCompatibleCluster(network: PeerNetwork, peers: readonly Memb
 
 /**
  * Joins an existing cluster. The first peer to respond may not have applied this member's addition yet, so a mismatch
- * is checked against a linearizable read. That read cannot come first, because the quorum may need this member.
+ * is checked against a second list.
  */
 async function joinCluster(
   configured: readonly Member[],
@@ -130,9 +137,12 @@ async function joinCluster(
     return await matchMembers(configured, self, cluster, names);
   } catch (error) {
     if (!(error instanceof BootstrapError)) throw error;
-    const current = await fetchClusterMembers(network, peers, { isLinearizable: true });
-    if (current?.clusterId !== cluster.clusterId || isDeepStrictEqual(current, cluster)) throw error;
-    return matchMembers(configured, self, current, names);
+    const current = await refreshClusterMembers(network, peers, cluster);
+    if (isDeepStrictEqual(current, cluster)) throw error;
+    const joining = await matchMembers(configured, self, current, names);
+    // Without a quorum, the second list may be the older one.
+    if (cluster.members.some((member) => member.id === joining.memberId && hasStarted(member))) throw error;
+    return joining;
   }
 }
 

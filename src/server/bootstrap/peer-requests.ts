@@ -28,3 +28,18 @@ export async function fetchClusterMembers(
   });
   return Promise.any(responses).catch(() => null);
 }
+
+/**
+ * Replaces a member list that may predate the addition of this member. If the linearizable read fails, the cause may be
+ * that the peers have applied the addition and need this member for their quorum, so any peer's list is taken then.
+ */
+export async function refreshClusterMembers(
+  network: PeerNetwork,
+  peers: readonly Member[],
+  outdated: ClusterMembers,
+): Promise<ClusterMembers> {
+  const cluster =
+    (await fetchClusterMembers(network, peers, { isLinearizable: true })) ??
+    (await fetchClusterMembers(network, peers));
+  return cluster?.clusterId === outdated.clusterId ? cluster : outdated;
+}

@@ -130,18 +130,27 @@ test("an empty member joins as the learner that its earlier request has added, i
   for (const ports of [throughPeer, throughClientApi]) assert.equal((await rejoin(cluster, self, ports))?.memberId, 7n);
 });
 
-test("an added member joins although the first peer to respond has not applied its addition", async () => {
+/** Starts m1 as an added member. The first response lists `first`, and all others `later`. */
+function joinAdded([first, later]: readonly [Member[], Member[]], quorum: bigint[], rejoinAfterLoss = false) {
+  let responses = 0;
+  const ports = portsWith(() => (responses++ === 0 ? first : later), quorum);
   const initialCluster = ["m1", "m2", "m3"].map((name) => `${name}=http://${name}:2380`).join();
-  const join = (outdated: Member[], current: Member[], quorum: bigint[]) => {
-    const ports = portsWith((peer) => (peer === 2n ? outdated : current), quorum);
-    const config = { ...ports.config, initialCluster, initialClusterState: "existing" } as const;
-    return planMember({ ...ports, config }, { isRejoining: false });
-  };
-  const [replaced, removed, added] = [listing(1n, {}), [member(2n), member(3n)], listing(7n, unstarted)];
-  assert.equal((await join(removed, added, [3n])).memberId, 7n);
-  assert.equal((await join(replaced, added, [3n])).memberId, 7n);
-  assert.equal((await join(added, added, [])).memberId, 7n);
-  await assert.rejects(join(removed, removed, [3n]), /member count is unequal/);
-  await assert.rejects(join(removed, listing(7n, {}), [3n]), /already been bootstrapped/);
-  await assert.rejects(join(listing(7n, {}), added, []), /already been bootstrapped/);
+  const config = { ...ports.config, initialCluster, initialClusterState: "existing", rejoinAfterLoss } as const;
+  return planMember({ ...ports, config }, { isRejoining: false });
+}
+
+const [unlisted, justAdded] = [[member(2n), member(3n)], listing(7n, unstarted)];
+
+test("an added member joins although the first peer to respond has not applied its addition", async () => {
+  for (const quorum of [[3n], []]) {
+    assert.equal((await joinAdded([unlisted, justAdded], quorum)).memberId, 7n);
+    assert.equal((await joinAdded([unlisted, justAdded], quorum, true)).memberId, 7n);
+    assert.equal((await joinAdded([listing(1n, {}), justAdded], quorum)).memberId, 7n);
+  }
+});
+
+test("a member does not join if neither list has it, or if either shows that it has started", async () => {
+  await assert.rejects(joinAdded([unlisted, unlisted], [3n]), /member count is unequal/);
+  await assert.rejects(joinAdded([unlisted, listing(7n, {})], [3n]), /already been bootstrapped/);
+  await assert.rejects(joinAdded([listing(7n, {}), justAdded], []), /already been bootstrapped/);
 });
