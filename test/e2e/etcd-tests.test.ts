@@ -42,8 +42,8 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
       "ConsistentIndex|ForceNewCluster_MemberCount|HTTPLivezReadyzHandler/corrupt",
       // These need an external network or a particular member ID, and fail with etcd too.
       "PeerLocalAddr|GetFormat|HTTPHealthHandler",
-      // alone/watch-delay.test.ts runs these.
-      "^TestWatchDelay",
+      // These are in alone/.
+      "^TestWatchDelay|CertCNWithWithConcurrentOperation",
     ],
     passedMin: 31,
   },

@@ -28,6 +28,10 @@ interface Outcome {
   readonly code: number | null;
   readonly passed: readonly string[];
   readonly failed: readonly string[];
+  /** Tests that do not apply, such as those that need failpoints. */
+  readonly skipped: readonly string[];
+  /** Tests that etcd's framework did not run, because an earlier test has left goroutines behind. */
+  readonly postponed: readonly string[];
   /** Whether tests have failed, and all of them may be retried. */
   readonly isRetryable: boolean;
   /** Whether all tests passed, but left goroutines in the test binary. */
@@ -71,24 +75,39 @@ const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> 
   const texts = failed.map((name) => messagesOfGoTest(outputOf(name)).slice(0, 4000)).join("");
   const report = `failed: ${failed.join(", ")}\n${texts}\n${output.slice(-2000)}`;
   const hasOnlyLeaked = /^PASS$/m.test(output) && output.includes("goroutines running after all test(s)");
-  return { code, passed: named("PASS"), failed, isRetryable, hasOnlyLeaked, report };
+  const postponed = named("SKIP").filter((name) => outputOf(name).includes("Found leaked goroutined BEFORE test"));
+  const skipped = named("SKIP").filter((name) => !postponed.includes(name));
+  return { code, passed: named("PASS"), failed, skipped, postponed, isRetryable, hasOnlyLeaked, report };
 };
 
-export const goTestsPass = async (t: TestContext, tests: GoTests): Promise<void> => {
-  let outcome = await run(tests);
-  const passed = new Set(outcome.passed);
-  for (let retries = 0; tests.isRetried !== false && retries < retriesMax && outcome.isRetryable; retries++) {
-    const failed = outcome.failed.filter((name) => !name.includes("/"));
-    for (const name of failed) process.stdout.write(`${retryPrefix}${name}\n`);
-    t.diagnostic(outcome.report);
-    outcome = await run({ ...tests, only: `^(${failed.join("|")})$` });
-    for (const name of outcome.passed) passed.add(name);
-    // Some tests do not wait for the server that they stop, which etcd's leak check reports if they run last.
-    if (outcome.hasOnlyLeaked) outcome = { ...outcome, code: 0 };
+const topLevel = (names: readonly string[]): string[] => [...new Set(names.map((name) => name.split("/")[0]!))];
+
+/** Runs `tests` until each has passed or does not apply, and returns the outcomes of all runs. */
+async function runToCompletion(t: Pick<TestContext, "diagnostic">, tests: GoTests, retries = 0): Promise<Outcome[]> {
+  const outcome = await run(tests);
+  const { failed, postponed, report } = outcome;
+  const mayRetry = tests.isRetried !== false && retries < retriesMax;
+  // Some tests do not wait for the server that they stop, which etcd's leak check reports if they run last.
+  const hasPassed = outcome.code === 0 || (retries > 0 && outcome.hasOnlyLeaked);
+  assert.ok(hasPassed || (mayRetry && outcome.isRetryable), `exited with ${outcome.code}\n${report}`);
+  assert.ok(postponed.length === 0 || mayRetry, `not run: ${postponed.join(", ")}`);
+  for (const name of topLevel(failed)) process.stdout.write(`${retryPrefix}${name}\n`);
+  if (!hasPassed) t.diagnostic(report);
+  const outcomes = [outcome];
+  for (const names of [topLevel(failed), topLevel(postponed).filter((name) => !failed.includes(name))]) {
+    if (names.length > 0)
+      outcomes.push(...(await runToCompletion(t, { ...tests, only: `^(${names.join("|")})$` }, retries + 1)));
   }
-  assert.equal(outcome.code, 0, outcome.report);
+  return outcomes;
+}
+
+export const goTestsPass = async (t: Pick<TestContext, "diagnostic">, tests: GoTests): Promise<void> => {
+  const outcomes = await runToCompletion(t, tests);
+  const passed = new Set(outcomes.flatMap((each) => each.passed));
+  const skipped = new Set(outcomes.flatMap((each) => each.skipped));
   // Without retries, the names show which faults the run has chosen.
   if (tests.isRetried === false) for (const name of passed) t.diagnostic(name);
   t.diagnostic(`${passed.size} tests passed`);
-  assert.ok(passed.size >= tests.passedMin, `only ${passed.size} tests passed\n${outcome.report}`);
+  if (skipped.size > 0) t.diagnostic(`not applicable: ${[...skipped].join(", ")}`);
+  assert.ok(passed.size >= tests.passedMin, `only ${passed.size} tests passed\n${outcomes.at(-1)!.report}`);
 };

@@ -35,7 +35,7 @@ export const extendedFiles: readonly string[] = [
     "rolling-upgrades",
     "switch-binaries",
   ]),
-  ...inDirectory("test/e2e/alone", ["robustness", "watch-delay"]),
+  ...inDirectory("test/e2e/alone", ["concurrent-auth", "robustness", "watch-delay"]),
   "test/e2e/comparison/under-faults",
   "test/e2e/data-dir/with-etcd",
   ...inDirectory("test/e2e", [
@@ -202,6 +202,8 @@ export const longFiles: readonly string[] = [
   ]),
   // Conformance: conformance, membership, and older-releases, which also sends boundary values.
   ...inDirectory("test/conformance", ["boundaries", "cluster", "compaction", "tables"]),
+  // etcd's own tests: etcd-tests.
+  "test/e2e/alone/concurrent-auth",
   // The host: host and process.
   "test/e2e/clock",
   // The simulator: simulation.
