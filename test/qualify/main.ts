@@ -4,6 +4,7 @@ import { parseArgs } from "node:util";
 import { ReleaseError, root } from "../../scripts/release/host.js";
 import { stopOnSignals } from "../suites/run.js";
 import { withLock } from "../support/etcd-cache.js";
+import { bundledNodeVersion, nodeBinDir } from "../support/node-cache.js";
 import { Qualification } from "./qualification.js";
 import { stages } from "./stages.js";
 
@@ -26,6 +27,7 @@ async function main(): Promise<void> {
   if (values.retry?.trim() === "") throw new ReleaseError("--retry needs a reason");
   // The table of suites reads it when it is loaded.
   if (process.env["LONG"] !== "1") throw new ReleaseError("LONG=1 is not set; use npm run qualify");
+  await nodeBinDir(bundledNodeVersion);
   stopOnSignals();
   const hasPassed = await withLock(join(root, ".build", "qualify.lock"), () =>
     new Qualification(root, stages, console.log).run(positionals, values.retry),

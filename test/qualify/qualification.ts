@@ -7,7 +7,6 @@ import { readCheckout, summaryPath, type Checkout } from "../../scripts/release/
 import { runSuite, type SuiteResult } from "../suites/run-suite.js";
 import { resultLine } from "../suites/run.js";
 import { runConcurrently } from "../suites/scheduler.js";
-import type { Suite } from "../suites/suites.js";
 import { Journal, type Attempt } from "./journal.js";
 import { programsIn, releaseStage, suitesOf, type Stage } from "./stage.js";
 import { describeHost, summaryOf } from "./summary.js";
@@ -99,11 +98,17 @@ export class Qualification {
       };
     };
     this.#journal.append(attempt("interrupted"));
+    let hasFailed = false;
+    // A failure is recorded at once, so that an interruption cannot erase it.
+    const record = (isFailure: boolean): void => {
+      hasFailed ||= isFailure;
+      this.#journal.replaceLast(attempt(hasFailed ? "failed" : "interrupted"));
+    };
     await runConcurrently(suites, concurrency, async (suite) => {
-      const result = await this.#runSuite(suite, logPath);
+      const result = await runSuite(suite, (text) => appendFileSync(logPath, text), { onFailure: () => record(true) });
+      this.#printResult(result);
       results.push(result);
-      // A failure is recorded at once, so that an interruption cannot erase it.
-      this.#journal.replaceLast(attempt(results.every(isPass) ? "interrupted" : "failed"));
+      record(!isPass(result));
       return result;
     });
     if (readCheckout(this.#root).sources !== this.#checkout.sources)
@@ -111,11 +116,9 @@ export class Qualification {
     if (results.every(isPass)) this.#journal.replaceLast(attempt("passed"));
   }
 
-  async #runSuite(suite: Suite, logPath: string): Promise<SuiteResult> {
-    const result = await runSuite(suite, (text) => appendFileSync(logPath, text));
+  #printResult(result: SuiteResult): void {
     const line = resultLine(result);
     this.#print(result.counts.skipped === 0 ? line : `${line.replace(/^ok {2}/, "FAIL")}: no test may be skipped`);
-    return result;
   }
 
   #summarize(): void {

@@ -40,7 +40,7 @@ export const programsIn = (directory: string): string => join(directory, "progra
 const testVariables = [
   ...["ALERTS", "BUNDLED_NODE", "HTTP_SERVER", "MEMBER_CORES", "OURS", "PROGRAMS", "RELEASE", "UPDATE"],
   ...["FUZZ_ATTACKS", "FUZZ_ROUNDS", "FUZZ_SECONDS", "KILLS", "MINUTES", "OPERATIONS", "ROUNDS", "STEPS"],
-  ...["RAFT_SEED", "RAFT_SEEDS", "SEEDS", "SIMULATION_SEEDS"],
+  ...["NODE_OPTIONS", "PATIENCE", "RAFT_SEED", "RAFT_SEEDS", "SEEDS", "SIMULATION_SEEDS"],
 ];
 
 function environmentOf({ isSourceOnly = false }: Stage, { seed, directory }: Context): NodeJS.ProcessEnv {

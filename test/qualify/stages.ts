@@ -82,7 +82,7 @@ export const stages: readonly Stage[] = [
   {
     name: "server",
     minutes: 20,
-    needs: ["faketime", "mkfs.exfat", "mount.exfat-fuse", "strace"],
+    needs: ["curl", "faketime", "ip", "mkfs.exfat", "mount.exfat-fuse", "ps", "setcap", "strace"],
     parts: () => [e2e("")],
   },
   {
@@ -101,7 +101,7 @@ export const stages: readonly Stage[] = [
   {
     name: "comparison",
     minutes: 34,
-    needs: ["mvn"],
+    needs: ["javac", "mvn"],
     parts: (seed) => [halfOfComparison(seed, 0), halfOfComparison(seed, 1)],
   },
   {

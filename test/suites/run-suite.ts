@@ -7,7 +7,7 @@ import { basename, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { packageRoot } from "../../src/platform/base/index.js";
-import { nodeBinDir } from "../support/node-cache.js";
+import { cachedNodeBinDir } from "../support/node-cache.js";
 import { retryPrefix } from "../support/retries.js";
 import { endedCpuMs } from "./child-cpu.js";
 import type { NodeSuiteMessage } from "./node-suite.js";
@@ -48,10 +48,10 @@ export function killRunning(): void {
 /** Receives a suite's output. */
 export type Write = (text: string) => void;
 
-async function commandOf(
+function commandOf(
   suite: Suite,
   stallSeconds: number,
-): Promise<{ command: string; args: readonly string[]; stdio: StdioOptions }> {
+): { command: string; args: readonly string[]; stdio: StdioOptions } {
   switch (suite.kind) {
     case "node": {
       const args = [
@@ -62,8 +62,8 @@ async function commandOf(
         String(stallSeconds),
         ...suite.files,
       ];
-      const directory = suite.nodeVersion === undefined ? null : await nodeBinDir(suite.nodeVersion);
-      const command = directory === null ? process.execPath : join(directory, "node");
+      const command =
+        suite.nodeVersion === undefined ? process.execPath : join(cachedNodeBinDir(suite.nodeVersion), "node");
       return { command, args, stdio: ["ignore", "pipe", "pipe", "ipc"] };
     }
     case "cargo":
@@ -148,15 +148,28 @@ function environmentOf(suite: Suite): NodeJS.ProcessEnv {
   return { ...env, ...suite.env };
 }
 
-/** Runs the suite. Throws if its Node.js cannot be downloaded. Any other problem counts as a failure in the result. */
-export async function runSuite(suite: Suite, write: Write, stallSeconds = stallSecondsMax): Promise<SuiteResult> {
+interface RunOptions {
+  readonly stallSeconds?: number | undefined;
+  /** Called as soon as a test in a test file has failed. */
+  readonly onFailure?: () => void;
+}
+
+/** Runs the suite. Never throws: any problem counts as at least one failure in the result. */
+export async function runSuite(
+  suite: Suite,
+  write: Write,
+  { stallSeconds = stallSecondsMax, onFailure }: RunOptions = {},
+): Promise<SuiteResult> {
   const counts: Counts = { passed: 0, failed: 0, skipped: 0 };
   const start = performance.now();
-  const { command, args, stdio } = await commandOf(suite, stallSeconds);
+  const { command, args, stdio } = commandOf(suite, stallSeconds);
   const child = spawn(command, args, { cwd: packageRoot(), env: environmentOf(suite), stdio, detached: true });
   running.add(child);
   const state: State = { counts, retries: 0, files: new Set() };
   follow(suite, child, state, write);
+  child.on("message", (message: NodeSuiteMessage) => {
+    if ("outcome" in message && message.outcome === "failed") onFailure?.();
+  });
   // A suite of test files stops a hung file itself and continues with the others, so its own limit is longer.
   const exit = await waitForExit(child, suite.kind === "node" ? 2 * stallSeconds : stallSeconds);
   const cpuMs = endedCpuMs();

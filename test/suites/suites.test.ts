@@ -33,23 +33,23 @@ interface RunOptions {
   readonly isRetried?: boolean;
   readonly tier?: Suite["tier"];
   readonly write?: Write;
+  readonly onFailure?: () => void;
 }
 
 /** Runs a suite of files with these contents. */
 function runFiles(
   texts: readonly string[],
-  { stallSeconds, write = ignore, ...options }: RunOptions,
+  { stallSeconds, write = ignore, onFailure = () => {}, ...options }: RunOptions,
 ): Promise<SuiteResult> {
   const files = texts.map((text) => {
     const file = join(directory, `${Math.random()}.test.mjs`);
     writeFileSync(file, `import { beforeEach, test } from "node:test";\n${text}`);
     return file;
   });
-  return runSuite(
-    { ...common, kind: "node", concurrency: 1, isByDirectory: false, ...options, files },
-    write,
+  return runSuite({ ...common, kind: "node", concurrency: 1, isByDirectory: false, ...options, files }, write, {
     stallSeconds,
-  );
+    onFailure,
+  });
 }
 
 describe("the table", () => {
@@ -438,14 +438,23 @@ describe("running", () => {
     await until(() => hasExited(pid), "the exit of the process that the test started");
   });
 
+  test("a failure is reported while the suite is still running", async () => {
+    const marker = join(directory, "failure-reported");
+    const waiting = `import { existsSync } from "node:fs"; import { until } from ${JSON.stringify(support)};
+      test("b", () => until(() => existsSync(${JSON.stringify(marker)}), "the report"));`;
+    const failing = 'test("a", () => { throw new Error("wrong"); });';
+    const { counts } = await runFiles([failing, waiting], { onFailure: () => writeFileSync(marker, "") });
+    assert.deepEqual(counts, { passed: 1, failed: 1, skipped: 0 });
+  });
+
   test("a silent command is killed", async () => {
-    const { counts, problem } = await runSuite(command("sleep 1000"), ignore, 0.1);
+    const { counts, problem } = await runSuite(command("sleep 1000"), ignore, { stallSeconds: 0.1 });
     assert.deepEqual([counts.failed, problem], [1, "killed because it made no progress"]);
   });
 
   test("a suite that makes progress runs for longer than the limit", async () => {
     const script = "for i in $(seq 60); do echo .; sleep 0.1; done";
-    assert.equal((await runSuite(command(script), ignore, 5)).problem, undefined);
+    assert.equal((await runSuite(command(script), ignore, { stallSeconds: 5 })).problem, undefined);
   });
 
   test("a suite's output is forwarded", async () => {

@@ -35,7 +35,7 @@ export type Suite =
       readonly isRetried?: boolean;
       /** Whether members run on the Node.js that releases bundle. The extended tier runs such a suite in full. */
       readonly usesBundledNode?: boolean;
-      /** The version of Node.js that runs the test files themselves. Default: that of the runner. */
+      /** The cached version of Node.js that runs the test files themselves. Default: that of the runner. */
       readonly nodeVersion?: string | undefined;
     })
   | (Common & { readonly kind: "cargo"; readonly args: readonly string[] })

@@ -24,12 +24,16 @@ export const bundledNodeVersion = "24.24.0";
  */
 export const nodeVersions = ["20.19.0", "22.24.0", bundledNodeVersion, "26.15.0"] as const;
 
+const cacheOf = (version: string): string => join(cacheRoot(), `node-${version}`);
+
+/** Returns the directory in which `nodeBinDir` installs `node`. */
+export const cachedNodeBinDir = (version: string): string => join(cacheOf(version), "package", "bin");
+
 /** Returns the directory that contains `node`, or null if there is no package for this platform. */
 export const nodeBinDir = async (version: string): Promise<string | null> => {
   requireExtendedTier("another version of Node");
   if (process.platform !== "linux" || (process.arch !== "x64" && process.arch !== "arm64")) return null;
-  const target = join(cacheRoot(), `node-${version}`);
-  const binDir = join(target, "package", "bin");
+  const binDir = cachedNodeBinDir(version);
   if (existsSync(binDir)) return binDir;
   await mkdir(cacheRoot(), { recursive: true });
   const work = await mkdtemp(join(cacheRoot(), "node-fetch-"));
@@ -43,7 +47,7 @@ export const nodeBinDir = async (version: string): Promise<string | null> => {
     await run("tar", ["-xzf", `${name}-${version}.tgz`, "package/bin/node"], { cwd: work });
     await rm(join(work, `${name}-${version}.tgz`));
     // A concurrent run may have installed the same version first.
-    await rename(work, target).catch((error: unknown) => {
+    await rename(work, cacheOf(version)).catch((error: unknown) => {
       if (!existsSync(binDir)) throw error;
     });
   } finally {
