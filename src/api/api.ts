@@ -284,7 +284,7 @@ class ClientApi implements Api {
     this.stateChanged();
     if (!core.isDiverged) this.#logger.info("ready to serve client requests");
     // Clients connect as soon as the line above is logged, but the cluster version is set a moment later. Their calls
-    // wait in the edge until then. Health probes do not, because a member that is partitioned now never learns it.
+    // wait in the edge until then, or until the leader is lost. Health probes do not wait.
     await core.acceptsCalls;
     this.#edge.setHandshakeDelay(0);
     const tracer = this.#spans === null ? null : new CallTracer(this.#spans);

@@ -1,13 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CallFlag } from "../../platform/native/index.js";
-import {
-  ErrDiverged,
-  ErrNoLeader,
-  ErrNotCapable,
-  ErrNotSupportedForLearner,
-  ErrWithdrawn,
-} from "../../proto/errors/index.js";
+import { ErrDiverged, ErrNoLeader, ErrNotSupportedForLearner, ErrWithdrawn } from "../../proto/errors/index.js";
 import { encodeMemberListRequest, encodeRangeRequest } from "../../proto/index.js";
 import { admissionOf, isLocalCall, type MemberStatus } from "./admission.js";
 import { methodIndex, servedMethods } from "./methods.js";
@@ -16,7 +10,6 @@ const sound: MemberStatus = {
   role: "voter",
   standing: "consistent",
   isOffline: false,
-  hasClusterVersion: true,
   hasLeader: true,
 };
 
@@ -81,12 +74,11 @@ test("the reasons for a rejection have a fixed order, and all precede the wait f
     [{}, "hold"],
     [{ hasLeader: false }, ErrNoLeader],
     [{ role: "learner" }, ErrNotSupportedForLearner],
-    [{ hasClusterVersion: false }, ErrNotCapable],
     [{ standing: "disputed" }, ErrDiverged],
     [{ isOffline: true }, ErrWithdrawn],
   ] as const) {
     status = { ...status, ...change };
     assert.equal(admissionOf(call, status, true), expected);
   }
-  assert.equal(admissionOf({ ...call, flags: CallFlag.Root }, { ...status, hasClusterVersion: true }, false), "serve");
+  assert.equal(admissionOf({ ...call, flags: CallFlag.Root }, status, false), "serve");
 });

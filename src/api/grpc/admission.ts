@@ -9,7 +9,6 @@ import {
   ErrDiverged,
   ErrInvalidClientApiVersion,
   ErrNoLeader,
-  ErrNotCapable,
   ErrNotSupportedForLearner,
   ErrWithdrawn,
   type EtcdErrorClass,
@@ -24,7 +23,6 @@ export interface MemberStatus {
   /** Whether its data may differ from the cluster's ("disputed"), or is known to ("quarantined"). */
   readonly standing: "consistent" | "disputed" | "quarantined";
   readonly isOffline: boolean;
-  readonly hasClusterVersion: boolean;
   readonly hasLeader: boolean;
 }
 
@@ -42,7 +40,6 @@ export function statusOf(core: MemberCore): MemberStatus {
     role: !isLearner ? "voter" : view.isServingLearner ? "servingLearner" : "learner",
     standing: !core.isDiverged ? "consistent" : core.isQuarantined ? "quarantined" : "disputed",
     isOffline: core.withdrawal.isOffline,
-    hasClusterVersion: core.clusterVersion !== null,
     hasLeader: core.leader !== 0n,
   };
 }
@@ -54,7 +51,6 @@ export function admissionOf(call: Call, status: MemberStatus, mayTokenBePending:
   // The clients have been disconnected. A canceled lock call must not delete the key that its retry needs elsewhere.
   if (isFromClient && status.isOffline) return ErrWithdrawn;
   if (isFromClient && !standingAllows(status, call)) return ErrDiverged;
-  if (!status.hasClusterVersion) return ErrNotCapable;
   if (isFromClient && !roleAllows(status, call)) return ErrNotSupportedForLearner;
   if ((flags & CallFlag.BadClientApiVersion) !== 0) return ErrInvalidClientApiVersion;
   if ((flags & CallFlag.RequireLeader) !== 0 && !status.hasLeader) return ErrNoLeader;

@@ -8,7 +8,6 @@ import {
   ErrAuthFailed,
   ErrContextCanceled,
   ErrDiverged,
-  ErrNotCapable,
   ErrTooManyRequests,
   type EtcdError,
 } from "../../proto/errors/index.js";
@@ -22,7 +21,7 @@ import { RequestLog } from "../request-stats.js";
 import { callRecord } from "./call-record.test-support.js";
 import { Dispatcher } from "./dispatcher.js";
 import { Identities } from "./identities.js";
-import { methodIndex, servedMethods } from "./methods.js";
+import { methodIndex } from "./methods.js";
 
 const key = Uint8Array.of(107);
 
@@ -185,29 +184,15 @@ class Harness {
   }
 }
 
-test("rejects every call until the cluster version is set, like etcd without the v3 capability", () => {
-  for (const [method, { path }] of servedMethods.entries()) {
-    const harness = new Harness();
-    harness.call(7, method);
-    assert.deepEqual(harness.errors, [{ callId: 7, error: new ErrNotCapable() }], path);
-    assert.deepEqual(harness.reached, [], path);
-  }
-});
-
-test("serves calls as soon as the cluster version is set", () => {
+test("serves calls without a cluster version, as etcd does", () => {
   const harness = new Harness();
   const put = Uint8Array.of(0x0a, 1, 107);
-  harness.call(1, methodIndex("/etcdserverpb.KV/Put"), put);
-  harness.core.clusterVersion = "3.7.0";
   harness.call(2, methodIndex("/etcdserverpb.KV/Put"), put);
   harness.call(3, methodIndex("/grpc.health.v1.Health/Check"));
   harness.call(4, methodIndex("/etcdserverpb.Maintenance/Status"));
   harness.call(5, methodIndex("/etcdserverpb.Maintenance/Snapshot"));
   harness.call(6, methodIndex("/v3lockpb.Lock/Lock"));
-  assert.deepEqual(
-    harness.errors.map(({ callId }) => callId),
-    [1],
-  );
+  assert.deepEqual(harness.errors, []);
   assert.deepEqual(harness.reached, ["propose", "respond", "apply", "snapshot", "call"]);
 });
 

@@ -49,6 +49,6 @@ const isPut = ({ request }: RequestOp): boolean => request?.case === "requestPut
 /** Returns whether the request raises an alarm of an unknown type in a cluster of etcd 3.5, whose members would panic. */
 export function isFatalAlarm({ action, alarm }: AlarmRequest, clusterVersion: string | null): boolean {
   // A new cluster has version 3.0 until all of its members have responded.
-  const mayHaveEtcd35 = clusterVersion === "3.5.0" || clusterVersion === "3.0.0";
+  const mayHaveEtcd35 = [null, "3.0.0", "3.5.0"].includes(clusterVersion);
   return mayHaveEtcd35 && action === AlarmAction.ACTIVATE && (alarm < 0 || alarm > AlarmType.CORRUPT);
 }

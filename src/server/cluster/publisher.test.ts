@@ -55,10 +55,23 @@ test("proposes the member's attributes until their current values have been appl
   assert.equal(proposed.length, 2);
 });
 
+const isCapable = ({ capable }: Publisher): Promise<boolean> =>
+  Promise.race([capable.then(() => true), new Promise<boolean>((resolve) => setImmediate(resolve, false))]);
+
+test("a published member without a leader does not wait for the cluster version", async () => {
+  const [publishedFirst, lostFirst] = [createHarness(null).publisher, createHarness(null).publisher];
+  publishedFirst.leaderChanged(true);
+  publishedFirst.membersChanged([self]);
+  publishedFirst.leaderChanged(false);
+  assert.equal(await isCapable(publishedFirst), true);
+  lostFirst.leaderChanged(false);
+  assert.equal(await isCapable(lostFirst), false);
+  lostFirst.membersChanged([self]);
+  assert.equal(await isCapable(lostFirst), true);
+});
+
 test("the member is capable once the cluster has a version, not before", async () => {
   const { publisher } = createHarness(null);
-  const isCapable = ({ capable }: Publisher): Promise<boolean> =>
-    Promise.race([capable.then(() => true), new Promise<boolean>((resolve) => setImmediate(resolve, false))]);
   publisher.leaderChanged(true);
   publisher.membersChanged([self]);
   assert.equal(await isCapable(publisher), false);

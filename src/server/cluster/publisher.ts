@@ -43,7 +43,10 @@ export interface DiskState {
 export class Publisher {
   /** Resolves once this member's attributes have been applied. */
   readonly published: Promise<void>;
-  /** Resolves once the cluster has a version. No API call is served before that. */
+  /**
+   * Resolves once the cluster has a version, which the first API calls wait for. Also resolves if the published member
+   * has no leader to set one, because serializable reads need neither.
+   */
   readonly capable: Promise<void>;
   readonly #options: PublisherOptions;
   #resolvePublished: () => void = () => {};
@@ -80,6 +83,7 @@ export class Publisher {
   /** Called when a leader is elected or lost. */
   leaderChanged(isKnown: boolean): void {
     this.#hasLeader = isKnown;
+    if (!isKnown && this.#isPublished) this.#resolveCapable();
   }
 
   get isPublished(): boolean {
@@ -114,6 +118,7 @@ export class Publisher {
       "publish-timeout": `${timeoutMs / 1000}s`,
     });
     this.#resolvePublished();
+    if (!this.#hasLeader) this.#resolveCapable();
   }
 
   /** Called when the cluster version has been applied. */

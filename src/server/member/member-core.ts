@@ -189,7 +189,7 @@ export class MemberCore implements RaftListener {
   get ready(): Promise<void> {
     return this.#publisher.published;
   }
-  /** Resolves once the cluster has a version. Calls received before then are rejected. */
+  /** Resolves once the cluster has a version, or has no leader to set one. */
   get capable(): Promise<void> {
     return this.#publisher.capable;
   }
