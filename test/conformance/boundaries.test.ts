@@ -33,7 +33,7 @@ async function compareWithEtcd(round: Round): Promise<void> {
     if (isExtension(step) || separatesServers(step, request)) return;
     if (stopsEtcd(step, request)) return assert.notEqual((await sessions[1]!.send(step)).code, 0);
     const [expected, actual] = await Promise.all(sessions.map((session) => session.send(step)));
-    const difference = differenceOf(step, expected!, actual!);
+    const difference = differenceOf(step, request, expected!, actual!);
     if (difference !== null) differences.push(step.label + difference);
   });
   assert.ok(differences.length === 0, `${differences.length} differences:\n${differences.slice(0, 12).join("\n")}`);

@@ -50,7 +50,8 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
   common: {
     short:
       "^Test(Alarm|DefragmentWithRootAuth|Auth(Enable|JWTOnly|LeaseLeases|MemberAdd)$|Endpoint|KVGet(NoQuorum|Stream)|MemberList|Role(Add|Delete)|User(Add|List)|WaitLeader|Watch)",
-    skipped: [],
+    // This one reads the debug output of Go's HTTP/2 library in the server's log output.
+    skipped: ["^TestAuthority$"],
     passedMin: 25,
   },
 };

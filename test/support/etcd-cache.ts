@@ -343,7 +343,8 @@ export const etcdctlGuide = async (): Promise<string> =>
   (await hasGo()) ? readFile(await inEtcdModule("etcdctl", "README.md"), "utf8") : "";
 
 const etcdTestEdits = {
-  e2e: [],
+  // A test starts etcdctl dozens of times within this limit.
+  e2e: [["e2e/ctl_v3_test.go", "2*cx.dialTimeout + time.Second", "2*cx.dialTimeout + time.Minute", 1]],
   // This timeout includes starting the members, which takes longer on a busy machine.
   common: [["common", "(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)", 33]],
   robustness: [

@@ -54,7 +54,7 @@ function withSortedKeys(value: Json): Json {
   );
 }
 
-function comparable({ method, label }: Step, { code, message, body }: Outcome): Outcome {
+function comparable({ method, label }: Step, request: Fields, { code, message, body }: Outcome): Outcome {
   // Go's protobuf library varies its spaces on purpose.
   const status = { code, message: message.replaceAll("\u00a0", " ") };
   // The column of a JSON error depends on the length of a member ID.
@@ -62,18 +62,18 @@ function comparable({ method, label }: Step, { code, message, body }: Outcome): 
   if (incomparable.test(method.name)) return { ...status, body: {} };
   const kept = { ...reduced(body) };
   if (method.name === "LeaseTimeToLive") kept["TTL"] = Math.sign(Number(kept["TTL"] ?? 0));
-  if (method.name === "LeaseGrant" && /ID: (0|absent)/.test(label)) delete kept["ID"];
+  if (method.name === "LeaseGrant" && numberOf(request, "ID") === 0n) delete kept["ID"];
   return { ...status, body: label.includes("sort_") ? (withSortedKeys(kept) as JsonObject) : kept };
 }
 
 /** Describes how our outcome differs from etcd's, or returns null if it does not. */
-export function differenceOf(step: Step, etcd: Outcome, ours: Outcome): string | null {
+export function differenceOf(step: Step, request: Fields, etcd: Outcome, ours: Outcome): string | null {
   if (etcd === noOutcome || ours === noOutcome) return null;
   // etcd proposes these queries, so it limits their size. etcd-ts reports that the name does not exist.
   if (step.method.name.endsWith("Get") && etcd.message.endsWith("too large") && ours.code !== 0) return null;
   // A documented difference: etcd rejects a read whose token is from a later auth revision.
   if (step.label.includes("KV/Range token revision") && etcd.message.includes("is old") && ours.code === 0) return null;
-  const [expected, actual] = [comparable(step, etcd), comparable(step, ours)];
+  const [expected, actual] = [comparable(step, request, etcd), comparable(step, request, ours)];
   if (isDeepStrictEqual(expected, actual)) return null;
   const shown = (outcome: Outcome): string =>
     JSON.stringify(outcome)

@@ -82,18 +82,21 @@ async function checkDurable(write = (): Promise<unknown> => put("a")): Promise<v
   await crash();
 }
 
-describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, () => {
-  beforeEach(async () => {
-    dir = await temporaryDir();
-    disk = await VolatileDisk.mount(dir.path, seed);
-    const flags = [...longTimeoutFlags, "--snapshot-count=10", "--max-txn-ops=1000"];
-    options = await optionsWithFixedIds(ourCommand(), join(dir.path, "data"), flags);
-  });
+async function mountDisk(diskSeed: number): Promise<void> {
+  dir = await temporaryDir();
+  disk = await VolatileDisk.mount(dir.path, diskSeed);
+  const flags = [...longTimeoutFlags, "--snapshot-count=10", "--max-txn-ops=1000"];
+  options = await optionsWithFixedIds(ourCommand(), join(dir.path, "data"), flags);
+}
 
-  afterEach(async () => {
-    await Promise.all([member.kill(), disk.unmount()]);
-    await dir.remove();
-  });
+async function discardDisk(): Promise<void> {
+  await Promise.all([member.kill(), disk.unmount()]);
+  await dir.remove();
+}
+
+describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, () => {
+  beforeEach(() => mountDisk(seed));
+  afterEach(discardDisk);
 
   for (const fault of ["a power loss", "kill -9"]) {
     test(`is durable after ${fault} at any point of its first start`, async (t) => {
@@ -104,6 +107,10 @@ describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, (
         if (!(await interrupt({ at: /./, skip, survival }, () => launch().ready())))
           return t.diagnostic(`the start took fewer than ${skip + 1} operations`);
         await checkDurable();
+        console.log(`durable after ${fault} at operation ${skip}`);
+        // The disk keeps its files in memory, and copies them at each power loss.
+        await discardDisk();
+        await mountDisk(seed + skip + 1);
       }
     });
   }

@@ -20,7 +20,8 @@ test("three members serve clientv3 through power losses on slow disks", { skip }
     seed,
     commands: [command, command, command],
     rounds,
-    log: (line) => t.diagnostic(line),
+    // Diagnostics appear only when the test ends, and the runner stops a file that is silent for too long.
+    log: console.log,
   });
   t.diagnostic(JSON.stringify(stats));
   assert.ok(stats["lostSectors"]! > 0, "no unsynced write was lost");
