@@ -61,5 +61,8 @@ test("--page prints the selected figures as Markdown tables", { skip }, async ()
   assert.equal(code, 0, stderr);
   assert.deepEqual(stdout.match(/(?<=^## ).*/gm), parts);
   assert.match(stdout, /^\| resident memory when empty, MiB \| [\d.]+ \| [\d.]+ \| [\d.]+ × \|$/m);
-  assert.doesNotMatch(stdout, /\| – \|/);
+  // On a busy machine, the workload ends before its larger sizes.
+  const hasEndedEarly = /more than \d+ ms$|time limit reached/m.test(stderr);
+  const gaps = stdout.split("\n").filter((line) => line.includes("| – |"));
+  assert.deepEqual(hasEndedEarly ? gaps.filter((line) => !/^\| [23],000 nodes/.test(line)) : gaps, []);
 });

@@ -39,7 +39,9 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
       "Downgrade|Upgrade|MixVersions|ExampleConfig",
       // These open the database file directly as bbolt.
       "CorruptHash|InPlaceRecovery|DetectsCorruption|CompactHashCheck|DefragOffline|RestoreCompactionRevBump",
-      "ConsistentIndex|ForceNewCluster_MemberCount|HTTPLivezReadyzHandler/corrupt",
+      "ConsistentIndex|ForceNewCluster_MemberCount|HTTPLivezReadyzHandler/corrupt|EtctlutlMigrate",
+      // This one requires the metrics of Go's runtime. metrics.test.ts compares all names with etcd's.
+      "NoMetricsMissing",
       // These need an external network or a particular member ID, and fail with etcd too.
       "PeerLocalAddr|GetFormat|HTTPHealthHandler",
       // These are in alone/.

@@ -403,7 +403,8 @@ test("etcdctl downgrade: validate, enable and cancel", { skip }, async () => {
     const outputs: string[] = [];
     for (const line of ["validate 3.5", "validate 3.6", "enable 3.6", "enable 3.6", "cancel"])
       outputs.push(await run(side, "downgrade", ...line.split(" ")));
-    // The cluster version may already have been lowered when the downgrade is canceled.
+    // A periodic check lowers the cluster version at any time after the first "enable". 3.6 is then no valid target.
+    outputs[3] = outputs[3]!.replace("invalid downgrade target version", "cluster has a downgrade job in progress");
     return outputs.map((text) => text.replace(/cluster version 3\.\d/, "cluster version"));
   });
   assert.match(printed[2]!, /^Downgrade enable success/);

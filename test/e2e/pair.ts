@@ -17,7 +17,7 @@ export const programEnv: NodeJS.ProcessEnv = {
   ETCDCTL_DIAL_TIMEOUT: `${hangMs}ms`,
 };
 
-/** Runs a program to completion with `stdin` as its input. */
+/** Runs a program to completion with `stdin` as its input. Stops it if it is silent for `hangMs`. */
 export const runProgram = (
   program: string,
   args: readonly string[],
@@ -27,12 +27,19 @@ export const runProgram = (
     const child = execFile(
       program,
       args,
-      { env: options.env ?? programEnv, cwd: options.cwd, timeout: hangMs, maxBuffer: 64 << 20 },
+      { env: options.env ?? programEnv, cwd: options.cwd, maxBuffer: 64 << 20 },
       (error, stdout, stderr) => {
+        clearTimeout(silence);
         if (error !== null && typeof error.code !== "number") reject(error);
         else resolve({ stdout, stderr, code: error === null ? 0 : Number(error.code) });
       },
     );
+    const silence = setTimeout(() => {
+      // A child of the program could keep the pipes open.
+      for (const stream of [child.stdout, child.stderr]) stream?.destroy();
+      child.kill();
+    }, hangMs);
+    for (const stream of [child.stdout, child.stderr]) stream?.on("data", () => silence.refresh());
     // The program may exit before it reads its input.
     child.stdin?.on("error", () => {});
     child.stdin?.end(options.stdin ?? "");

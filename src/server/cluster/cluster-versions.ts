@@ -33,7 +33,7 @@ interface ClusterVersionsOptions {
   readonly barriers: Barriers;
   /** Time after which a version check is considered failed. */
   readonly timeoutMs: number;
-  /** Interval between checks while the cluster has no version, and therefore serves no clients. */
+  /** Interval between checks while the cluster has no version, which its first calls wait for. */
   readonly electionMs: number;
   /** --downgrade-check-time. If 0, a downgrade never ends automatically. */
   readonly downgradeCheckMs: number;
