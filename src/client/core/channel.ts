@@ -75,6 +75,8 @@ const pauseMsMin = 25;
 const timeoutsMax = 3;
 const renewTokenMsMin = 4000;
 const renewTokenMsMax = 60_000;
+/** Time for which a token stays in use across reconnections, if its login has ended a connection. */
+const tokenGraceMs = 5000;
 
 export class Channel {
   readonly #options: ChannelOptions;
@@ -92,6 +94,8 @@ export class Channel {
    * holds a request back, rather than rejecting it, until it has reached that index.
    */
   #isTokenSuspect = false;
+  /** A withdrawn member closes the connection after each call, so a login on every connection would be the only call. */
+  #tokenGraceEndMs = 0;
   #hasConnected = false;
 
   constructor(options: ChannelOptions) {
@@ -290,6 +294,7 @@ export class Channel {
       this.#token = undefined;
     }
     this.#isTokenSuspect = false;
+    if (this.#current?.connection.isUsable !== true) this.#tokenGraceEndMs = performance.now() + tokenGraceMs;
   }
 
   #usableLink({ signal }: WaitOptions, checksToken: boolean): Link | undefined {
@@ -318,7 +323,7 @@ export class Channel {
       connected?.connection.destroy(new Error("abandoned"));
       throw markUnsent(this.closed.aborted ? clientClosed() : canceled());
     }
-    this.#isTokenSuspect = this.#hasConnected && this.canAuthenticate;
+    this.#isTokenSuspect = this.#hasConnected && this.canAuthenticate && performance.now() > this.#tokenGraceEndMs;
     this.#hasConnected = true;
     const link = (this.#current = new Link(connected, this.#options.keepAlive, this.#options.responseBytesMax));
     this.#links.add(link);

@@ -123,6 +123,19 @@ test("a drained member reports its state, and only an administrator can change i
   );
 });
 
+test("a client with a password writes and watches through its only endpoint, which is drained", async (t) => {
+  const [a, b] = await start(t);
+  await drain(a);
+  for (const line of ["user add root:r", "auth enable"]) await etcdctl([b], ...line.split(" "));
+  const client = await connect({ endpoints: endpointOf(a), user: { name: "root", password: "r" }, timeoutMs: 50_000 });
+  t.after(() => client.close());
+  const view = await client.live();
+  for (const value of ["1", "2"]) await view.waitFor(await client.put("a", value));
+  assert.equal(view.entry("a")?.version, 2);
+  const locked = await etcdctl([a], "--user=root:r", "lock", "name", "echo", "held");
+  assert.equal(locked.stdout, "held\n", locked.stderr);
+});
+
 test("a restart ends a drain, and a withdrawn member that has restarted returns once its links work", async (t) => {
   const network = new FaultyNetwork();
   const [a, b, c] = await start(t, ["--withdraw-when-isolated"], { network });
