@@ -23,7 +23,7 @@ import {
   type NewMember,
 } from "./bootstrap.js";
 import { discoverCluster } from "./discovery.js";
-import { fetchClusterMembers, refreshClusterMembers, requestFromPeer } from "./peer-requests.js";
+import { fetchClusterMembers, refreshClusterMembers, requestFromPeer, type ListedMembers } from "./peer-requests.js";
 import { StartupResolver } from "./peer-url-match.js";
 import type { JoinPorts } from "../recovery/ports.js";
 import { hasStarted, rejoin, replaceSelf, urlsOf } from "../recovery/rejoin.js";
@@ -75,7 +75,7 @@ export async function planMember(
 }
 
 /** Returns `cluster` if it lists `self`, and otherwise a later list. A member that was just added keeps its ID. */
-async function refreshIfUnlisted(cluster: ClusterMembers, self: Member, network: PeerNetwork): Promise<ClusterMembers> {
+async function refreshIfUnlisted(cluster: ListedMembers, self: Member, network: PeerNetwork): Promise<ClusterMembers> {
   if (cluster.members.some((member) => urlsOf(member) === urlsOf(self))) return cluster;
   return refreshClusterMembers(network, cluster.members, cluster);
 }
@@ -105,7 +105,7 @@ async function resolveClusterSpec(config: Config, logger: Logger, names: Startup
   return { members, token: initialClusterToken };
 }
 
-async function fetchCompatibleCluster(network: PeerNetwork, peers: readonly Member[]): Promise<ClusterMembers> {
+async function fetchCompatibleCluster(network: PeerNetwork, peers: readonly Member[]): Promise<ListedMembers> {
   const cluster = await fetchClusterMembers(network, peers);
   if (cluster === null)
     throw new BootstrapError(
@@ -138,9 +138,9 @@ async function joinCluster(
   } catch (error) {
     if (!(error instanceof BootstrapError)) throw error;
     const current = await refreshClusterMembers(network, peers, cluster);
-    if (isDeepStrictEqual(current, cluster)) throw error;
+    if (isDeepStrictEqual(current.members, cluster.members)) throw error;
     const joining = await matchMembers(configured, self, current, names);
-    // Without a quorum, the second list may be the older one.
+    // A peer that has just restarted may list an earlier state.
     if (cluster.members.some((member) => member.id === joining.memberId && hasStarted(member))) throw error;
     return joining;
   }

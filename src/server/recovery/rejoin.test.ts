@@ -154,3 +154,10 @@ test("a member does not join if neither list has it, or if either shows that it 
   await assert.rejects(joinAdded([unlisted, listing(7n, {})], [3n]), /already been bootstrapped/);
   await assert.rejects(joinAdded([listing(7n, {}), justAdded], []), /already been bootstrapped/);
 });
+
+test("without a quorum, a removed founder does not bootstrap again with a peer that is further behind", async () => {
+  const founders = [1n, 2n, 3n].map((id) => member(id, { clientURLs: [] }));
+  const ports = portsWith((peer) => (peer === 2n ? unlisted.toReversed() : founders), []);
+  const config = { ...ports.config, rejoinAfterLoss: true };
+  await assert.rejects(planMember({ ...ports, config }, { isRejoining: false }), /cannot rejoin as a new member/);
+});
