@@ -110,7 +110,7 @@ export const fixedBugMutations: readonly Mutation[] = [
     name: "snapshot save does not catch up",
     rule: "a snapshot has every acknowledged write",
     edits: [edit("api/grpc/snapshot-catch-up", "if (hasQuorum && (await applied) !== null)", "if (false)")],
-    test: { file: "test/e2e/snapshot-freshness", name: "catches up before a snapshot" },
+    test: { file: "src/api/grpc/snapshot-catch-up", name: "has applied every acknowledged write" },
   },
   {
     name: "snapshot save hides a missing quorum",
