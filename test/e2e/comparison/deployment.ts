@@ -239,8 +239,10 @@ export class Deployment {
     const kept = await this.#lockKeys();
     const outcomes = this.#probes.map(({ isReady, history, settings }) => {
       assert.ok(isReady);
-      const hasLostLock =
-        settings.LOCK !== "" && this.#locks.some((key) => key.includes(settings.LOCK) && !kept.includes(key));
+      const keys = this.#locks.filter((key) => settings.LOCK !== "" && key.includes(settings.LOCK));
+      // A waiter whose watch has ended deletes its own key. That counts as an ended watch.
+      const hasStoppedWaiting = history.endedWatches.some(({ key }) => key === "lock");
+      const hasLostLock = (hasStoppedWaiting ? keys.slice(0, 1) : keys).some((key) => !kept.includes(key));
       return outcomeOf(history, period, keyOf("busy"), hasLostLock);
     });
     const stores = this.#stores.map((store) => store.outcome(period, this.#revocation));
@@ -291,9 +293,12 @@ export class Deployment {
     return Object.assign(client, { call });
   }
 
+  /** Returns the keys of all locks. A holder's key precedes that of its waiter. */
   async #lockKeys(): Promise<string[]> {
     const { kvs } = await this.call("KV/Range", { key: base64("locks/"), range_end: base64("locks0") });
-    return ((kvs ?? []) as JsonObject[]).map(({ key }) => Buffer.from(String(key), "base64").toString());
+    return ((kvs ?? []) as JsonObject[])
+      .toSorted((a, b) => Number(a["create_revision"]) - Number(b["create_revision"]))
+      .map(({ key }) => Buffer.from(String(key), "base64").toString());
   }
 
   #supervise(member: ClusterMember): void {
