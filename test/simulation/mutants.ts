@@ -5,6 +5,7 @@
  *
  *   npm run mutants                       all mutations, up to 500 seeds each
  *   npm run mutants -- --seeds 2000 vote  mutations whose names contain "vote"
+ *   npm run mutants -- --first 1          ignores the recorded seeds, to measure how many each mutation needs
  */
 import { setImmediate } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -28,7 +29,7 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     seeds: { type: "string", default: "500" },
-    first: { type: "string", default: "1" },
+    first: { type: "string" },
     workers: { type: "string" },
   },
 });
@@ -56,7 +57,7 @@ for (const mutation of chosen) {
   }
   const undo = tree.apply(mutation);
   const run = {
-    firstSeed: Number(values.first),
+    firstSeed: Number(values.first ?? mutation.firstSeed ?? 1),
     count: Number(values.seeds),
     isLong: false,
     workerFile: tree.simulationModule("seed-worker"),

@@ -23,6 +23,8 @@ export interface Mutation {
   readonly edits: readonly Edit[];
   /** The test that must fail, instead of the simulation: its path without `.test.ts`, and a pattern for its name. */
   readonly test?: { readonly file: string; readonly name: string };
+  /** A seed that has detected it. The search starts there, to save time. Default: 1. */
+  readonly firstSeed?: number;
   /** If the simulation cannot detect the mutation, the reason why. */
   readonly undetectable?: string;
 }

@@ -39,6 +39,7 @@ export const featureMutations: readonly Mutation[] = [
     name: "a repeated replacement accepts any member at its URL",
     rule: "a replacement reports only its own new member",
     edits: [edit("server/cluster/replacements", "found?.id === id ?", "removed.has(oldId) || found?.id === id ?")],
+    firstSeed: 27,
   },
   {
     name: "each member applies its own --max-learners",
@@ -54,6 +55,7 @@ export const featureMutations: readonly Mutation[] = [
     name: "abandoning removes a successor that has become a voter",
     rule: "abandoning a replacement never removes both members",
     edits: [edit("state/membership/membership-store", "context?.onlyIfLearner &&", "false &&")],
+    firstSeed: 63,
   },
   {
     name: "only a joint configuration sends the commit hint",
@@ -65,6 +67,7 @@ export const featureMutations: readonly Mutation[] = [
         "...(configuration.isJoint && { committed: member.log.committed })",
       ),
     ],
+    firstSeed: 35,
   },
   {
     name: "a repeated replacement promotes a read replica",
@@ -76,11 +79,13 @@ export const featureMutations: readonly Mutation[] = [
         "(removed.has(oldId) && found?.isLearner) || found?.id === id ?",
       ),
     ],
+    firstSeed: 27,
   },
   {
     name: "a repeated replacement reports a dead successor",
     rule: "a replacement succeeds only with a member that runs",
     edits: [edit("server/cluster/replacements", "this.#isRunning(added.id)", "true")],
+    firstSeed: 79,
   },
   {
     name: "a replacement in place cannot continue after the removal",
@@ -93,11 +98,13 @@ export const featureMutations: readonly Mutation[] = [
     name: "a repeated --promote adds its learner again",
     rule: "an interrupted command can be repeated",
     edits: [edit("tools/etcdctl/member-join", "await this.#findAdded(name, peerURLs)", "null")],
+    firstSeed: 27,
   },
   {
     name: "--promote accepts a member that has only stored entries",
     rule: "a new voter has applied the Raft log",
     edits: [edit("tools/etcdctl/member-join", "if (!(await this.#isReady(added)))", "if (false)")],
+    firstSeed: 27,
   },
   {
     name: "a read replica prevents a rejoin",
@@ -109,11 +116,13 @@ export const featureMutations: readonly Mutation[] = [
         "reconfiguration.remove(previous.id, () => reconfiguration.addMember(learner, this.#options.learnersMax, finish))",
       ),
     ],
+    firstSeed: 40,
   },
   {
     name: "a transfer waits for a host that was reset",
     rule: "no wait outlives the peer that it waits for",
     edits: [edit("peer/transfer-timeouts", "connection.setTimeout(this.#ordinaryMs)", "")],
+    firstSeed: 10,
   },
   {
     name: "a member rejoins under an ID that is listed as unstarted",
@@ -125,6 +134,7 @@ export const featureMutations: readonly Mutation[] = [
     name: "a quarantined member gives up its data",
     rule: "the data of a quarantined member may be the only good copy",
     edits: [edit("server/recovery/recovery-policy", " || isQuarantined()", "")],
+    firstSeed: 23,
   },
   {
     name: "a resent proposal is accepted twice",
@@ -141,10 +151,12 @@ export const featureMutations: readonly Mutation[] = [
         "this.#rights = identity.rights ??= this.#auth.rightsOf(identity.user);",
       ),
     ],
+    firstSeed: 23,
   },
   {
     name: "a drain succeeds before the leader has handed over",
     rule: "a command that reports success has had its effect",
     edits: [edit("server/withdrawal/withdrawal", "if (this.#isDrained && !raft.isLeader)", "if (this.#isDrained)")],
+    firstSeed: 78,
   },
 ];

@@ -209,6 +209,7 @@ const reads: readonly Mutation[] = [
     edits: [
       edit("raft/leader", "const needsRound = configuration.quorumValue(values) === 0;", "const needsRound = false;"),
     ],
+    firstSeed: 158,
   },
   {
     name: "ReadIndex before a commit in the current term",
@@ -294,6 +295,7 @@ const configurations: readonly Mutation[] = [
     name: "one half of a joint configuration decides",
     rule: "both halves must agree (thesis §4.3)",
     edits: [edit("raft/configuration", "return this.isJoint ? Math.min(", "return false ? Math.min(")],
+    firstSeed: 18,
   },
   ...(["commits", "elections", "reads"] as const).flatMap((use) =>
     Object.entries({ old: newVotersOnly, new: oldVotersOnly }).map(([ignored, expression]) => ({

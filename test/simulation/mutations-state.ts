@@ -27,6 +27,7 @@ const leases: readonly Mutation[] = [
         "this.#clock.promote(0);",
       ),
     ],
+    firstSeed: 30,
   },
   {
     name: "renewals are ignored",
@@ -48,6 +49,7 @@ const leases: readonly Mutation[] = [
     name: "a renewal ignores an in-flight checkpoint",
     rule: "a checkpoint written before a renewal does not apply after it",
     edits: [edit("state/lease/lease-clock", " || this.#checkpoints.isInFlight(slot)", "")],
+    firstSeed: 23,
   },
   {
     name: "a new leader ignores checkpoints",
@@ -81,6 +83,7 @@ const leases: readonly Mutation[] = [
         "return false;\n        if (false) {\n            this.#catchUp();",
       ),
     ],
+    firstSeed: 106,
   },
   {
     name: "an unknown lease is assumed to be gone",
@@ -92,6 +95,7 @@ const leases: readonly Mutation[] = [
         "return 0;",
       ),
     ],
+    firstSeed: 32,
   },
   {
     name: "revokes are not checked",
@@ -266,6 +270,7 @@ const disks: readonly Mutation[] = [
     edits: [
       edit("test/simulation/log-disk", "=== magic && follows && isHeadAnywhere(sector, place.sector)", "=== magic"),
     ],
+    firstSeed: 23,
   },
 ];
 

@@ -18,6 +18,7 @@ const events: readonly Mutation[] = [
         "watchers.setMinRevision(watcher, revision + 1);",
       ),
     ],
+    firstSeed: 27,
   },
   {
     name: "a watcher blocked during catch-up loses the next event",
@@ -29,6 +30,7 @@ const events: readonly Mutation[] = [
         "watchers.setMinRevision(watcher, this.#position.main + 1);",
       ),
     ],
+    firstSeed: 27,
   },
   {
     name: "a watcher dropped from a catch-up restarts from revision 1",
@@ -70,6 +72,7 @@ const events: readonly Mutation[] = [
         "#fallBehind(changes.revision - 1, true);",
       ),
     ],
+    firstSeed: 37,
   },
   {
     name: "the event before a snapshot is repeated",
@@ -117,11 +120,13 @@ const events: readonly Mutation[] = [
     edits: [
       edit("apply/watch/watches", "progressDue(watcher) && this.#synced.has(watcher) &&", "progressDue(watcher) &&"),
     ],
+    firstSeed: 37,
   },
   {
     name: "watchers of compacted revisions are not canceled",
     rule: "a watcher is notified when its revision has been compacted",
     edits: [edit("apply/watch/catch-up", "this.#cancelCompacted();", "")],
+    firstSeed: 67,
   },
 ];
 
@@ -135,6 +140,7 @@ const requireLeader: readonly Mutation[] = [
     name: "streams that require a leader stay open without one",
     rule: "hasleader: a stream ends after three election timeouts without a leader",
     edits: [edit("api/grpc/leader-streams", "if (this.#leaderlessChecks >= leaderlessChecksMax) {", "if (false) {")],
+    firstSeed: 10,
   },
 ];
 

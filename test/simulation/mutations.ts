@@ -63,6 +63,7 @@ const hostMutations: readonly Mutation[] = [
     name: "a late range reads the current revision",
     rule: "a range that is read after its transaction sees no later write",
     edits: [edit("apply/write/late-responses", "this.#fields, revision, 0,", "this.#fields, 0, 0,")],
+    firstSeed: 15,
   },
   {
     name: "read does not wait for apply",
@@ -124,6 +125,7 @@ const hostMutations: readonly Mutation[] = [
         "defragment(this.#options, pace)",
       ),
     ],
+    firstSeed: 90,
   },
   {
     name: "a postponed commit is forgotten",
@@ -173,6 +175,7 @@ const hostMutations: readonly Mutation[] = [
         'import { applyConfChange } from "../../state/membership/conf-state.js";\nexport class',
       ),
     ],
+    firstSeed: 15,
   },
   {
     name: "apply depends on the member",
@@ -222,6 +225,7 @@ const hostMutations: readonly Mutation[] = [
         "this.#sequence = known;",
       ),
     ],
+    firstSeed: 20,
   },
   {
     name: "timeouts are never reported",
@@ -243,6 +247,7 @@ const hostMutations: readonly Mutation[] = [
     name: "an interrupted installation is not repeated",
     rule: "the backend contains everything that the WAL has released",
     edits: [edit("apply/apply-thread", "await installAtStart(", "if (false) await installAtStart(")],
+    firstSeed: 10,
   },
   {
     name: "entries are applied while a snapshot is being installed",
