@@ -142,7 +142,8 @@ export class Incident {
           cwd: this.directory,
         });
         // Members reject a membership change for some seconds after they connect.
-        if (code !== 0) assert.match(stderr, /unhealthy cluster|in sync with leader/, `${command}: ${stderr}`);
+        if (code !== 0 && !/unhealthy cluster|in sync with leader/.test(stderr))
+          throw new Error(`${command}: ${stderr}`);
         return code === 0 || delay(1000, false);
       }, command);
     }

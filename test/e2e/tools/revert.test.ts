@@ -194,6 +194,7 @@ extendedTest("a million keys are reverted in bounded memory", async (t) => {
       source === "--deleted-since" ? `${source}=${deletion.header.revision}` : source,
       "--apply",
       `--endpoints=${harness.endpoint}`,
+      "--command-timeout=5m",
     ];
     assert.match(
       (await promisify(execFile)(process.execPath, args, { cwd: harness.directory })).stdout,
