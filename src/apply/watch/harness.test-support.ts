@@ -235,7 +235,8 @@ export class WatchHarness {
   settle(): void {
     this.turn();
     for (let turns = 0; this.watches.hasWork || this.#awaitsWritable; turns++) {
-      if (turns > 100_000) throw new Error("watches did not become idle");
+      // With the model test's tiny slices, a correct catch-up can take more than 100,000 turns.
+      if (turns > 2_000_000) throw new Error("watches did not become idle");
       this.turn();
     }
   }
