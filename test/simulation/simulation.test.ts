@@ -15,8 +15,13 @@ const seeds = Number(process.env["SIMULATION_SEEDS"] ?? (process.env["LONG"] ===
 const reachesAll = seeds >= seedsToReachAll.short;
 const basicSeeds = Math.min(seeds, 40);
 
+/** The runner stops a file that is silent for too long. */
+function reportProgress({ done }: SeedSummary): void {
+  if (done % 200 === 0) console.log(`  ${done} seeds`);
+}
+
 async function assertSeedsPass(t: TestContext, run: SeedRun): Promise<SeedSummary> {
-  const summary = await runSeeds(run);
+  const summary = await runSeeds({ ...run, onResult: reportProgress });
   t.diagnostic(`${(summary.simulatedMs / 3_600_000).toFixed(2)} simulated hours`);
   assert.deepEqual(
     summary.failures.map(({ seed, message }) => `SEED=${seed} npm run simulate: ${message}`),
