@@ -25,6 +25,7 @@ import {
   idOf,
   idsOf,
   ifReadyHeader,
+  keepsLearnerHeader,
   pathOf,
   advertisesTenants,
   wholeBody,
@@ -212,7 +213,8 @@ async function replaceMember(
   if (!Array.isArray(peerURLs) || !peerURLs.every((url) => typeof url === "string"))
     return errorResponse(400, "error unmarshalling request");
   if (!(await callers.mayReplace(member, request, peerURLs))) return unconfirmedCaller(callers, request);
-  const result = await callHandler(member, { topic: "replaceMember", peerURLs });
+  const keepsLearner = keepsLearnerHeader in request.headers;
+  const result = await callHandler(member, { topic: "replaceMember", peerURLs, keepsLearner });
   if (result === null) return internalError;
   if ("error" in result) return errorResponse(412, result.error.message);
   callers.replaced(peerURLs);

@@ -25,6 +25,7 @@ import {
   idOf,
   idsOf,
   ifReadyHeader,
+  keepsLearnerHeader,
   PeerUrls,
   wholeBody,
   type PeerRequest,
@@ -160,7 +161,12 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     },
   },
   replaceMember: {
-    request: ({ peerURLs }) => ({ method: "POST", path: "/members/replace", body: JSON.stringify(peerURLs) }),
+    request: ({ peerURLs, keepsLearner }) => ({
+      method: "POST",
+      path: "/members/replace",
+      headers: { ...(keepsLearner && { [keepsLearnerHeader]: "1" }) },
+      body: JSON.stringify(peerURLs),
+    }),
     read: ({ status, text }) => {
       if (status === 412) return { error: errorOf(GrpcCode.Unavailable, text) };
       return status === 200 ? { value: BigInt(text) } : null;

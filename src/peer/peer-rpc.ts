@@ -123,9 +123,12 @@ interface Topics {
   };
   /**
    * POST /members/replace, an etcd-ts extension. Reports that the member with these URLs has lost its data, and returns
-   * the ID of the learner that replaces it.
+   * the ID of the learner that replaces it. With `keepsLearner`, it does not replace a learner that has never started.
    */
-  replaceMember: { readonly request: { readonly peerURLs: readonly string[] }; readonly response: bigint };
+  replaceMember: {
+    readonly request: { readonly peerURLs: readonly string[]; readonly keepsLearner?: boolean };
+    readonly response: bigint;
+  };
   /** GET /members/maintenance, an etcd-ts extension. Returns null if the peer does not have this route (404). */
   maintenance: { readonly request: object; readonly response: MaintenanceReport | null };
   /**

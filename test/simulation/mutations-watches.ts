@@ -126,7 +126,7 @@ const events: readonly Mutation[] = [
     name: "watchers of compacted revisions are not canceled",
     rule: "a watcher is notified when its revision has been compacted",
     edits: [edit("apply/watch/catch-up", "this.#cancelCompacted();", "")],
-    firstSeed: 67,
+    firstSeed: 83,
   },
 ];
 

@@ -253,7 +253,7 @@ test("removes no member for a replacement or a rejoin if a peer would reject the
   const harness = new Harness([...three, replica]);
   harness.peers.active.set(2n, 0);
   replace(harness, 3n, "http://m3:1");
-  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
   assert.deepEqual([harness.results, harness.proposed], [[tooMany, tooMany], []]);
 });
 
@@ -261,7 +261,7 @@ test("a read replica, even one that is down, prevents neither a replacement nor 
   const harness = withPeers([...three, replica], 2n);
   replace(harness, 3n, "http://n:1");
   assert.ok(contextOf(harness).maxLearners! >= 2);
-  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
   const members = [member(1n), member(2n), replica];
   harness.view.setMembers(members);
   harness.proposed[1]!.done({ members, error: null });
@@ -306,11 +306,11 @@ test("abandons a replacement only while the new member is a learner", () => {
 
 test("the removal for a rejoin names the successor, unless a peer runs etcd", () => {
   const harness = withPeers(three, 2n);
-  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
   const { member: successor, replaces } = contextOf(harness);
   assert.deepEqual([successor.id, replaces], [successorIdOf(3n, ["http://m3:1"], new Set()), 3n]);
   harness.peers.support.set(2n, false);
-  harness.replacements.rejoin(["http://m3:1"], harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
   assert.equal(harness.proposed[1]!.change.context.length, 0);
 });
 
@@ -324,4 +324,13 @@ test("removes its learner again if another replacement was committed first", () 
   assert.equal(harness.proposed[1]?.change.nodeId, learner.id);
   harness.proposed[1].done({ members, error: null });
   assert.match(harness.results.join(), /a member is being replaced/);
+});
+
+test("a rejoin does not remove an unstarted learner as which the caller may join", () => {
+  const learner = { ...member(3n), name: "", clientURLs: [], isLearner: true };
+  const harness = withPeers([member(1n), member(2n), learner], 2n);
+  harness.replacements.rejoin({ peerURLs: learner.peerURLs, keepsLearner: true }, harness.recordResult);
+  assert.deepEqual([harness.results, harness.proposed.length], [["unhealthy cluster"], 0]);
+  harness.replacements.rejoin({ peerURLs: learner.peerURLs }, harness.recordResult);
+  assert.equal(harness.proposed[0]?.change.nodeId, 3n);
 });

@@ -4,7 +4,7 @@
  *
  * Thread: main.
  */
-import type { PeerNetwork } from "../../peer/index.js";
+import type { PeerNetwork, PeerRpcRequest } from "../../peer/index.js";
 import {
   ErrMemberBadUrls,
   ErrMemberNotFound,
@@ -13,6 +13,7 @@ import {
   ErrReplacedRunning,
   ErrReplacementInProgress,
   ErrTooManyLearners,
+  ErrUnhealthy,
   replacementUnsupportedError,
   successorDownError,
   type EtcdError,
@@ -79,11 +80,14 @@ export class Replacements {
   }
 
   /** Removes the member with these peer URLs, which has lost its data, and adds a learner in its place. */
-  rejoin(peerURLs: readonly string[], done: AddDone): void {
+  rejoin({ peerURLs, keepsLearner = false }: Omit<PeerRpcRequest<"replaceMember">, "topic">, done: AddDone): void {
     const { reconfiguration } = this.#options;
     const urls = parsePeerUrls(peerURLs);
     if (urls === null) return done(rejected(new ErrMemberBadUrls()), null);
     const previous = this.#memberAt(urls);
+    // An earlier request has just added this learner. On this error, the caller lists the members again and joins as it.
+    if (keepsLearner && previous?.isLearner === true && previous.clientURLs.length === 0)
+      return done(rejected(new ErrUnhealthy()), null);
     const learner =
       previous === undefined ? reconfiguration.newMember(urls, true) : this.#newSuccessor(previous.id, urls);
     const finish: ConfChangeDone = (outcome) => done(outcome, learner);

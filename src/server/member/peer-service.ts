@@ -62,8 +62,8 @@ export class PeerService implements PeerHandler {
     promote: (request, done) => this.#promoteIfReady(request, done),
     renewLease: (request, done) => this.#options.core.peerLeases.renew(request, done),
     leaseTimeToLive: (request, done) => this.#options.core.peerLeases.timeToLive(request, done),
-    replaceMember: ({ peerURLs }, done) =>
-      this.#options.core.cluster.replacements.rejoin(peerURLs, ({ error }, added) =>
+    replaceMember: (request, done) =>
+      this.#options.core.cluster.replacements.rejoin(request, ({ error }, added) =>
         done(error === null ? { value: added!.id } : { error }),
       ),
     readiness: (request, done) => this.#options.core.cluster.readiness.report(request, (value) => done({ value })),

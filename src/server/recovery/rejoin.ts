@@ -88,7 +88,7 @@ export async function replaceSelf(
     try {
       const memberId = await retryWhileUnhealthy(ports, async () => {
         const kept = keepsLearner ? await unstartedLearnerId(network, other, self) : null;
-        const id = kept ?? (await replaceAsMember(network, other, self));
+        const id = kept ?? (await replaceAsMember(network, other, self, removal));
         if (id !== null) return id;
         // With authentication, the client API could not tell this.
         if (previous === undefined && config.waitForPeers) throw new Error(notAMember(self));
@@ -146,8 +146,13 @@ async function retryWhileUnhealthy<T>({ nowMs, sleep }: JoinPorts, change: () =>
  * Requests the replacement over the peer protocol and returns the new member ID. Returns null if `peer` runs etcd,
  * which accepts membership changes only from clients.
  */
-async function replaceAsMember(network: PeerNetwork, peer: Member, { peerURLs }: Member): Promise<bigint | null> {
-  const response = await requestFromPeer(network, peer, { topic: "replaceMember", peerURLs });
+async function replaceAsMember(
+  network: PeerNetwork,
+  peer: Member,
+  { peerURLs }: Member,
+  { keepsLearner }: Removal,
+): Promise<bigint | null> {
+  const response = await requestFromPeer(network, peer, { topic: "replaceMember", peerURLs, keepsLearner });
   if (response === null) return null;
   if ("error" in response) throw response.error;
   return response.value;
