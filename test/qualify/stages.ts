@@ -51,7 +51,7 @@ export const stages: readonly Stage[] = [
   },
   {
     name: "unit",
-    minutes: 17,
+    minutes: 15,
     isSourceOnly: true,
     needs: ["strace"],
     parts: () => [onBundledNode("src/", "test/exhaustive/", "test/scenario/")],
@@ -65,7 +65,7 @@ export const stages: readonly Stage[] = [
       simulator("simulate", `--first=${seed}`, "--seeds=2000", "--no-coverage"),
     ],
   },
-  { name: "mutants", minutes: 22, isSourceOnly: true, parts: () => [halfOfMutants(0), halfOfMutants(1)] },
+  { name: "mutants", minutes: 11, isSourceOnly: true, parts: () => [halfOfMutants(0), halfOfMutants(1)] },
   { name: "sanitizers", minutes: 12, isSourceOnly: true, parts: () => [e2e("native/")] },
   { name: "fuzzers", minutes: 8, isSourceOnly: true, parts: () => [e2e("native/fuzz.")] },
   { name: "robustness", minutes: 6, parts: () => [e2e("alone/")] },
@@ -87,14 +87,14 @@ export const stages: readonly Stage[] = [
   },
   {
     name: "tools",
-    minutes: 16,
+    minutes: 22,
     needs: ["fish", "strace", "zsh"],
     parts: () => [e2e("bench-", "console/", "doctor/", "etcdctl", "install.", "library/", "own-", "tools/")],
   },
   { name: "clusters", minutes: 17, needs: ["strace"], parts: () => [e2e("cluster/")] },
   {
     name: "faults",
-    minutes: 20,
+    minutes: 22,
     needs: ["strace"],
     parts: () => [e2e("power-loss/", "patroni/", "cluster/rolling-upgrades.")],
   },
@@ -106,15 +106,15 @@ export const stages: readonly Stage[] = [
   },
   {
     name: "artifacts",
-    minutes: 25,
+    minutes: 24,
     needs: ["qemu-aarch64"],
     // Without RELEASE, the test for arm64 builds its own archive.
     parts: () => [e2e("release/"), { ...e2e("release/arm64."), env: { RELEASE: undefined } }],
   },
-  { name: "kubernetes", minutes: 20, parts: () => [e2e("helm/", "release/kubeadm.")] },
+  { name: "kubernetes", minutes: 16, parts: () => [e2e("helm/", "release/kubeadm.")] },
   {
     name: "large",
-    minutes: 20,
+    minutes: 30,
     concurrency: 1,
     parts: () => [
       { ...e2e("large/full-size."), env: { FULL_SIZE_GB: "8" } },
