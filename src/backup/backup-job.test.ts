@@ -412,3 +412,17 @@ describe("store faults", () => {
     assert.deepEqual((await verified(cluster)).errors, []);
   });
 });
+
+test("a cluster notices that a copy of it has stored a log file, although the copy failed to record that", async () => {
+  const cluster = await backedUp();
+  const copy = cluster.copy(new MemoryStore(cluster.store.files)).start();
+  const logCount = (): number => cluster.store.named(".log").length;
+  const before = logCount();
+  copy.store.before = (call) => {
+    if (call === "write" && logCount() > before) throw new Error("store fault");
+  };
+  await write(copy, 1);
+  assert.equal(logCount(), before + 1);
+  await write(cluster, 1);
+  assert.deepEqual([logCount(), cluster.state.conflict?.isBlocked], [before + 1, true]);
+});

@@ -110,7 +110,7 @@ interface BackupOptions {
    * the check or a new one has been stored.
    */
   readonly onSnapshotChecked?: (() => void) | undefined;
-  /** Returns a random ID in hex for a new history. */
+  /** Returns a random ID in hex for a new history or job. */
   readonly randomId: () => string;
   /** The wall clock. It provides timestamps and never determines order. */
   readonly wallMs: () => number;
@@ -137,6 +137,7 @@ interface RecentLog {
 
 export class BackupJob {
   readonly #options: BackupOptions;
+  readonly #id: string;
   readonly #store: TrackedStore;
   readonly #ownership: OwnershipCheck;
   readonly #writer: VerifiedWriter;
@@ -180,6 +181,7 @@ export class BackupJob {
 
   constructor(options: BackupOptions) {
     this.#options = options;
+    this.#id = options.randomId();
     this.#store = new TrackedStore(options.store);
     this.#ownership = new OwnershipCheck(options.store, options.source, options.cluster);
     this.#writer = new VerifiedWriter(this.#store, async (ms) => (this.#stopping ? undefined : options.sleep(ms)));
@@ -279,7 +281,7 @@ export class BackupJob {
     const id = history?.id ?? previous?.id ?? historyName(wallMs(), randomId());
     const isSame = previous?.id === id && history !== undefined;
     const ages = isSame ? previous.ages : new SnapshotAges(history, retentionMs, monotonicMs);
-    const head = new HistoryHead({ store: this.#store, id, cluster, own, clockSteps, ages });
+    const head = new HistoryHead({ store: this.#store, id, cluster, writer: this.#id, own, clockSteps, ages });
     if (isSame) head.inherit(previous.head);
     else this.#recent = [];
     this.#claim = { id, head, ages };
@@ -390,6 +392,7 @@ export class BackupJob {
     const { firstIndex } = parts[0]!;
     this.#isSealed = true;
     const isThrottled = this.#options.monotonicMs() - this.#pendingSinceMs >= unthrottledBelowMs;
+    await head.takeOver(this.#options.source);
     const name = await this.#writeLog(id, parts, isThrottled);
     if (firstIndex > head.endIndex + 1) this.#snapshotIndexMin = firstIndex - 1;
     if (firstIndex - 1 !== this.#recent.at(-1)?.parts.at(-1)!.index) this.#recent = [];

@@ -75,6 +75,8 @@ export interface Head {
   /** Digests of the newest snapshots. */
   readonly digests?: readonly SnapshotDigest[];
   readonly lost?: Losses;
+  /** A random ID of the backup job that wrote the file. */
+  readonly writer?: string;
 }
 
 const format = 1;

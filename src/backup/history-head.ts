@@ -7,6 +7,7 @@ import { endOf, gapsOf, headName, isWithin, parseFileName, type History } from "
 import { encodeHead, type ClockStep, type Gap, type Losses, type Point, type SnapshotDigest } from "./head.js";
 import { Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
 import type { TimedBatch } from "./log-file.js";
+import type { MemberLog } from "./ownership.js";
 import type { SnapshotAges } from "./retention.js";
 import { clockStepsIn, lastRequestIn } from "./tail.js";
 
@@ -17,10 +18,13 @@ const skippedMax = 64;
 const digestsMax = 32;
 const lostMax = 32;
 
+const takeOverAttemptsMax = 3;
+
 interface HistoryHeadOptions {
   readonly store: BackupStore;
   readonly id: string;
   readonly cluster: string;
+  readonly writer: string;
   /** The stored backup histories that this cluster wrote and now continues; empty when it starts a new one. */
   readonly own: readonly History[];
   /**
@@ -41,6 +45,8 @@ export class HistoryHead {
   #lost: Losses;
   /** Content of the head file as it was last read or written; null if there is none. */
   #stored: Uint8Array | null;
+  /** Whether another job wrote the stored file, and may still rely on it. */
+  #needsTakeOver: boolean;
 
   constructor(options: HistoryHeadOptions) {
     this.#options = options;
@@ -54,6 +60,7 @@ export class HistoryHead {
     this.#digests = head?.digests ?? [];
     this.#lost = head?.lost ?? { snapshots: [], entries: [] };
     this.#stored = head === null ? null : encodeHead(head);
+    this.#needsTakeOver = head !== null && head.writer !== options.writer;
   }
 
   get endIndex(): number {
@@ -136,9 +143,21 @@ export class HistoryHead {
     return found !== null && Buffer.compare(found, this.#stored) === 0;
   }
 
+  /**
+   * Rewrites another job's head file before this job stores its first log file. If that job still runs, in a copy of the
+   * cluster, it then lists the location before it writes again. A store that forbids overwriting must not stop the backup.
+   */
+  async takeOver(member: Pick<MemberLog, "lineage">): Promise<void> {
+    for (let attempt = 0; this.#needsTakeOver && attempt < takeOverAttemptsMax; attempt++) {
+      // The write that follows the log file reports a lasting failure.
+      await this.write(await member.lineage()).catch(() => {});
+    }
+    this.#needsTakeOver = false;
+  }
+
   /** Writes the head file. `segments` is the member's lineage, the per-term summary of its committed Raft log. */
   async write(segments: readonly Segment[]): Promise<void> {
-    const { store, id, cluster, own, ages } = this.#options;
+    const { store, id, cluster, writer, own, ages } = this.#options;
     if (this.#end === null) return;
     const bytes = encodeHead({
       cluster,
@@ -151,9 +170,11 @@ export class HistoryHead {
       ages: ages.ages,
       digests: this.#digests,
       lost: this.#lost,
+      writer,
     });
     await store.write(headName(id), single(bytes));
     this.#stored = bytes;
+    this.#needsTakeOver = false;
   }
 
   /**
