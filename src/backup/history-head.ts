@@ -24,6 +24,7 @@ interface HistoryHeadOptions {
   readonly store: BackupStore;
   readonly id: string;
   readonly cluster: string;
+  /** The ID of this backup job. */
   readonly writer: string;
   /** The stored backup histories that this cluster wrote and now continues; empty when it starts a new one. */
   readonly own: readonly History[];

@@ -94,7 +94,10 @@ export class Channel {
    * holds a request back, rather than rejecting it, until it has reached that index.
    */
   #isTokenSuspect = false;
-  /** A withdrawn member closes the connection after each call, so a login on every connection would be the only call. */
+  /**
+   * Time until which a reconnection keeps the token. A withdrawn member closes the connection after each call, so a
+   * client that logged in on every connection would never send its request.
+   */
   #tokenGraceEndMs = 0;
   #hasConnected = false;
 

@@ -326,7 +326,7 @@ test("removes its learner again if another replacement was committed first", () 
   assert.match(harness.results.join(), /a member is being replaced/);
 });
 
-test("a rejoin does not remove an unstarted learner as which the caller may join", () => {
+test("a rejoin does not remove an unstarted learner whose ID the caller may use", () => {
   const learner = { ...member(3n), name: "", clientURLs: [], isLearner: true };
   const harness = withPeers([member(1n), member(2n), learner], 2n);
   harness.replacements.rejoin({ peerURLs: learner.peerURLs, keepsLearner: true }, harness.recordResult);
