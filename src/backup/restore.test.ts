@@ -184,6 +184,68 @@ test("rejects a log file that a clone wrote into the same directory", async () =
   await assert.rejects(restore(cluster.store), /belongs to another history/);
 });
 
+/** Returns a cluster whose location also holds the files that its clone has stored after revision 13. */
+async function sharedWithClone(run: (each: ModelCluster, isClone: boolean) => Promise<void>): Promise<ModelCluster> {
+  const cluster = await backedUp();
+  const clone = cluster.copy(new MemoryStore(new Map(cluster.store.files)));
+  for (const each of [clone, cluster]) await run(each.elect(), each === clone);
+  const own = [...cluster.store.files];
+  cluster.store.files.clear();
+  for (const [name, bytes] of [...clone.store.files, ...own]) cluster.store.files.set(name, bytes);
+  return cluster;
+}
+
+const twoCopies = /differ at entry \d+: two copies of the cluster have written to this backup/;
+
+test("verification names the file of a clone, without which the cluster can be restored", async () => {
+  const cluster = await sharedWithClone((each, isClone) => write(each, isClone ? 1 : 2));
+  await assert.rejects(restore(cluster.store), twoCopies);
+  const [, name] = /^(\S+) belongs to another history$/.exec(await errorsOf(cluster.store))!;
+  cluster.store.files.delete(name!);
+  assert.deepEqual((await restore(cluster.store)).state, cluster.last);
+});
+
+test("skips most of the small files that a merge has failed to delete", async () => {
+  const cluster = await backedUp();
+  cluster.store.before = (call) => assert.notEqual(call, "remove");
+  await write(cluster, 54);
+  const read: string[] = [];
+  cluster.store.before = (call, name) => void (call === "read" && name.endsWith(".log") && read.push(name));
+  assert.deepEqual((await restore(cluster.store)).state, cluster.last);
+  // Two files at the snapshot, the merged one, and two at its end.
+  assert.equal(read.length, 5);
+  assert.equal(await errorsOf(cluster.store), "");
+});
+
+const mixtures: Readonly<Record<string, Parameters<typeof sharedWithClone>[0]>> = {
+  "the store forbids overwriting the head": async (each, isClone) => {
+    each.store.before = (call, name) => assert.ok(call !== "write" || !name.endsWith(".json"), "access denied");
+    await write(each, isClone ? 1 : 2);
+  },
+  "the head no longer describes that term": async (each, isClone) => {
+    await write(each, 1);
+    if (!isClone) for (let i = 0; i < 20; i++) await write(each.elect(), 1);
+  },
+  "the clone's log is longer": (each, isClone) => write(each, isClone ? 2 : 1),
+  "the clone has stored a snapshot": async (each, isClone) => {
+    await write(each, isClone ? 1 : 2);
+    if (!isClone) return;
+    await each.poll(hour);
+    await each.sync();
+    each.clock.advance(-hour);
+  },
+};
+
+for (const [condition, run] of Object.entries(mixtures)) {
+  test(`never combines the writes of a cluster and its clone if ${condition}`, async () => {
+    const { store, log } = await sharedWithClone(run);
+    await assert.rejects(restore(store), twoCopies);
+    assert.match(await errorsOf(store), /two copies of the cluster|belongs to another history/);
+    const { state } = await restore(store, { revision: 13 });
+    assert.deepEqual(state, log[state.index - 1]!.state);
+  });
+}
+
 test("restore and verification follow files that the leader merges concurrently", async () => {
   const cluster = await backedUp();
   const [before, { revision }] = [new Map(cluster.store.files), cluster.last];

@@ -18,9 +18,10 @@ import {
   type StoredSnapshot,
 } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
+import { describeFork, type DecodedLog } from "./forks.js";
 import type { ClockStep, Point } from "./head.js";
 import { Lineage } from "./lineage.js";
-import { decodeLog, type TimedBatch } from "./log-file.js";
+import { decodeLog } from "./log-file.js";
 import { checkedChunks } from "./snapshot-check.js";
 import { readTail } from "./tail.js";
 
@@ -180,48 +181,75 @@ async function checkRevision(builder: StateBuilder, file: StoredLog): Promise<vo
     throw new BackupError(`${file.name} leads to revision ${revision}, but the cluster was at ${file.revision}`);
 }
 
-/** Returns the batches of a log file. Throws BackupError if it is corrupt or does not belong to the history. */
-export async function readLog(store: BackupStore, { head }: History, log: StoredLog): Promise<TimedBatch[]> {
-  const batches = decodeLog(log, await readWhole(store, log.name));
+/** Throws BackupError if the file is corrupt. */
+export async function readLog(store: BackupStore, log: StoredLog): Promise<DecodedLog> {
+  return { log, batches: decodeLog(log, await readWhole(store, log.name)) };
+}
+
+/** Throws BackupError if the file contradicts the history's head file. */
+export function checkBelongsTo({ head }: History, { log, batches }: DecodedLog): void {
   const lineage = new Lineage();
   for (const { batch } of batches) lineage.add(batch);
   if (lineage.contradicts(new Lineage(head?.segments))) throw new BackupError(`${log.name} belongs to another history`);
-  return batches;
 }
 
-/** Finds log files that continue from an index. Where files overlap, an intact one replaces a corrupt one. */
+/**
+ * Finds log files that continue from an index. Where files overlap, an intact one replaces a corrupt one.
+ *
+ * A restore could combine the writes of two copies of a cluster only where it moves from one file to the next. All files
+ * that hold the entry before or after that point must therefore agree.
+ */
 class LogReader {
   readonly #options: RestoreOptions;
-  readonly #unusable = new Set<string>();
+  readonly #attempted = new Set<string>();
   #logs: readonly StoredLog[];
+  /** The files that have been read, and do not end before the current entry. */
+  #files: DecodedLog[] = [];
 
   constructor(options: RestoreOptions) {
     this.#options = options;
     this.#logs = options.history.logs;
   }
 
-  async after(last: number): Promise<{ readonly log: StoredLog; readonly batches: readonly TimedBatch[] }> {
-    const { store, history, target, onUnusable } = this.#options;
+  async after(last: number): Promise<DecodedLog> {
+    const { store, history } = this.#options;
     let reason = `entry ${last + 1} is missing`;
-    for (let log = this.#find(last); log !== undefined; log = this.#find(last)) {
+    this.#files = this.#files.filter(({ log }) => log.index >= last);
+    for (let log = this.#findUnread(last); log !== undefined; log = this.#findUnread(last)) {
+      this.#attempted.add(log.name);
       try {
-        return { log, batches: await readLog(store, history, log) };
+        this.#files.push(await readLog(store, log));
       } catch (error) {
-        this.#unusable.add(log.name);
-        reason = (error as Error).message;
-        // The leader may have merged the file into another.
-        const listed = (await readHistories(store)).find(({ directories }) => directories.includes(history.id));
-        this.#logs = listed?.logs ?? [];
-        if (this.#logs.some(({ name }) => name === log!.name)) onUnusable(log.name, error as Error);
+        if (log.index > last) reason = (error as Error).message;
+        await this.#listAgain(log, error as Error);
+        continue;
       }
+      const fork = describeFork(this.#files.at(-1)!, this.#files.slice(0, -1));
+      if (fork !== null) throw await this.#failure(fork);
     }
-    const reached = `revision ${await this.#options.builder.revision()}`;
-    throw new BackupError(`cannot restore ${targetText(target)}: the log is unusable after ${reached}: ${reason}`);
+    const next = this.#files.find(({ log }) => log.index > last);
+    if (next === undefined) throw await this.#failure(reason);
+    checkBelongsTo(history, next);
+    return next;
   }
 
-  #find(last: number): StoredLog | undefined {
+  #findUnread(last: number): StoredLog | undefined {
     return this.#logs.find(
-      ({ name, firstIndex, index }) => firstIndex <= last + 1 && index > last && !this.#unusable.has(name),
+      ({ name, firstIndex, index }) => firstIndex <= last + 1 && index >= last && !this.#attempted.has(name),
     );
+  }
+
+  /** Reports a file that could not be read, unless the leader has merged it into another. */
+  async #listAgain(failed: StoredLog, error: Error): Promise<void> {
+    const { store, history, onUnusable } = this.#options;
+    const listed = (await readHistories(store)).find(({ directories }) => directories.includes(history.id));
+    this.#logs = listed?.logs ?? [];
+    if (this.#logs.some(({ name }) => name === failed.name)) onUnusable(failed.name, error);
+  }
+
+  async #failure(reason: string): Promise<BackupError> {
+    const { builder, target } = this.#options;
+    const reached = `revision ${await builder.revision()}`;
+    return new BackupError(`cannot restore ${targetText(target)}: the log is unusable after ${reached}: ${reason}`);
   }
 }

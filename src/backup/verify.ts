@@ -1,14 +1,16 @@
 /** Checks every file of a history without restoring it. It may run while a leader is writing that history. */
+import { BackupError } from "./backup-error.js";
 import type { BackupStore } from "./backup-store.js";
 import { gapsOf, headName, isHeadLost, isWithin, type History, type StoredSnapshot } from "./catalog.js";
+import { describeFork, type DecodedLog } from "./forks.js";
 import { readHistories } from "./read-histories.js";
-import { readLog } from "./restore.js";
+import { checkBelongsTo, readLog } from "./restore.js";
 import { checkSnapshot } from "./snapshot-check.js";
 
 interface Verification {
   /** The history without its unusable files. */
   readonly intact: History;
-  /** Descriptions of the files that are corrupt or missing. */
+  /** Descriptions of the files that are corrupt or missing, or that disagree. */
   readonly errors: readonly string[];
   /**
    * Gaps in the Raft log and lost files that a leader has recorded and recovered from, and notes on what could not be
@@ -49,7 +51,17 @@ async function checkFiles(store: BackupStore, history: History, results: Map<str
   };
   for (const snapshot of history.snapshots)
     await check(snapshot.name, () => checkSnapshot(history, snapshot, store.read(snapshot.name)));
-  for (const log of history.logs) await check(log.name, () => readLog(store, history, log));
+  let overlapping: DecodedLog[] = [];
+  for (const log of history.logs) {
+    overlapping = overlapping.filter((earlier) => earlier.log.index >= log.firstIndex);
+    await check(log.name, async () => {
+      const file = await readLog(store, log);
+      checkBelongsTo(history, file);
+      const fork = describeFork(file, overlapping);
+      if (fork !== null) throw new BackupError(fork);
+      overlapping.push(file);
+    });
+  }
 }
 
 function report(history: History, results: ReadonlyMap<string, string | null>): Verification {
