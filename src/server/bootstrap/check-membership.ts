@@ -7,11 +7,11 @@
  */
 import type { PeerNetwork } from "../../peer/index.js";
 import type { Config } from "../../platform/config/index.js";
-import type { Member } from "../../state/membership/index.js";
+import { hasStarted, type Member } from "../../state/membership/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HistoryFile } from "../divergence/history-file.js";
 import { sharesId } from "../divergence/history.js";
-import { hasStarted, urlsOf } from "../recovery/rejoin.js";
+import { urlsOf } from "../recovery/rejoin.js";
 import { initialMembers, type MemberIdentity } from "./bootstrap.js";
 import { fetchClusterMembers } from "./peer-requests.js";
 import { membershipAt, type StoredMembership } from "./wal-membership.js";

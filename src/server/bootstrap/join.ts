@@ -9,6 +9,7 @@ import type { Config } from "../../platform/config/index.js";
 import {
   parseVersion,
   compareMajorMinor,
+  hasStarted,
   memberIdText,
   serverVersionText,
   type Member,
@@ -26,7 +27,7 @@ import { discoverCluster } from "./discovery.js";
 import { fetchClusterMembers, refreshClusterMembers, requestFromPeer, type ListedMembers } from "./peer-requests.js";
 import { StartupResolver } from "./peer-url-match.js";
 import type { JoinPorts } from "../recovery/ports.js";
-import { hasStarted, rejoin, replaceSelf, urlsOf } from "../recovery/rejoin.js";
+import { rejoin, replaceSelf, urlsOf } from "../recovery/rejoin.js";
 import { clusterFromDns } from "./srv.js";
 import { waitForPeers } from "./wait-for-peers.js";
 

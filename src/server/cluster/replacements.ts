@@ -21,6 +21,7 @@ import {
 import { ConfChangeType, type ReplaceRequest } from "../../proto/index.js";
 import {
   formatContext,
+  hasStarted,
   memberIdText,
   parsePeerUrls,
   successorIdOf,
@@ -86,7 +87,7 @@ export class Replacements {
     if (urls === null) return done(rejected(new ErrMemberBadUrls()), null);
     const previous = this.#memberAt(urls);
     // An earlier request has just added this learner. On this error, the caller lists the members again and joins as it.
-    if (keepsLearner && previous?.isLearner === true && previous.clientURLs.length === 0)
+    if (keepsLearner && previous?.isLearner === true && !hasStarted(previous))
       return done(rejected(new ErrUnhealthy()), null);
     const learner =
       previous === undefined ? reconfiguration.newMember(urls, true) : this.#newSuccessor(previous.id, urls);

@@ -5,7 +5,7 @@
  */
 import type { Config } from "../../platform/config/index.js";
 import { ErrTooManyLearners, ErrUnhealthy, ErrUserEmpty } from "../../proto/errors/index.js";
-import { memberIdText, type Member } from "../../state/membership/index.js";
+import { hasStarted, memberIdText, type Member } from "../../state/membership/index.js";
 import type { ClusterMembers, PeerNetwork } from "../../peer/index.js";
 import { clusterRpc } from "../../proto/index.js";
 import { BootstrapError, type NewMember } from "../bootstrap/bootstrap.js";
@@ -18,9 +18,6 @@ const retryMs = 1000;
 
 /** Returns the peer URLs in a form that can be compared. */
 export const urlsOf = ({ peerURLs }: Pick<Member, "peerURLs">): string => peerURLs.toSorted().join();
-/** Returns whether the member has published its attributes, and so may have voted. */
-export const hasStarted = ({ name, clientURLs }: Pick<Member, "name" | "clientURLs">): boolean =>
-  name !== "" && clientURLs.length > 0;
 
 const notAMember = ({ name, peerURLs }: Member): string =>
   `the cluster does not list this member; to add it, run "etcdctl member add ${name} --learner --peer-urls ${peerURLs.join()}"`;

@@ -11,7 +11,7 @@
  *   membership.apply(change);                                      // an error class, or null on success
  *   backend.endEntry(index, term, membership.confStateBytes());
  */
-export { clusterIdOf, memberIdOf, memberIdText, type Member } from "./member.js";
+export { clusterIdOf, hasStarted, memberIdOf, memberIdText, type Member } from "./member.js";
 export { applyConfChange, withLearners, applyJointChange, encodeSwap } from "./conf-state.js";
 export {
   formatConfState,

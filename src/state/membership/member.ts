@@ -45,3 +45,7 @@ export function clusterIdOf(memberIds: Iterable<bigint>): bigint {
 export function memberIdText(id: bigint): string {
   return id.toString(16);
 }
+
+/** Returns whether the member has published its attributes, and so may have voted. */
+export const hasStarted = ({ name, clientURLs }: Pick<Member, "name" | "clientURLs">): boolean =>
+  name !== "" && clientURLs.length > 0;
