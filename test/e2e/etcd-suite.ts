@@ -12,7 +12,10 @@ export const namespacesSkip =
 
 const inOwnNetwork = ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$0" "$@"'] as const;
 
-interface EtcdSuite extends Omit<GoTests, "command" | "cwd"> {
+/** These tests need failpoints, or are combinations of options that have no meaning. A release of etcd skips them too. */
+const skipReasons = /make gofail-enable|options not supported by RangeStream|Skipping test for single-member cluster/;
+
+interface EtcdSuite extends Omit<GoTests, "command" | "cwd" | "skipReasons"> {
   readonly suite: Parameters<typeof etcdTests>[0];
   /** Patterns of the test names to leave out. */
   readonly skipped?: readonly string[];
@@ -34,6 +37,7 @@ export async function etcdSuitePasses(t: TestContext, options: EtcdSuite): Promi
   await goTestsPass(t, {
     ...tests,
     command: [...inOwnNetwork, program, `-bin-dir=${bin}`, "-test.timeout=0", `-test.skip=${skipped.join("|")}`],
+    skipReasons,
     cwd,
     env: { RESULTS_DIR: cwd, ...tests.env },
   });

@@ -36,7 +36,7 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
     skipped: [
       // These start the server on another release's data directory, or need etcd's example config file. Mixed clusters
       // are tested separately below.
-      "Downgrade|Upgrade|MixVersions|ExampleConfig",
+      "Downgrade|Upgrade|MixVersions|V2DeprecationSnapshot|ExampleConfig",
       // These open the database file directly as bbolt.
       "CorruptHash|InPlaceRecovery|DetectsCorruption|CompactHashCheck|DefragOffline|RestoreCompactionRevBump",
       "ConsistentIndex|ForceNewCluster_MemberCount|HTTPLivezReadyzHandler/corrupt|EtctlutlMigrate",
@@ -52,8 +52,12 @@ const selections: Readonly<Record<"e2e" | "common", TestSelection>> = {
   common: {
     short:
       "^Test(Alarm|DefragmentWithRootAuth|Auth(Enable|JWTOnly|LeaseLeases|MemberAdd)$|Endpoint|KVGet(NoQuorum|Stream)|MemberList|Role(Add|Delete)|User(Add|List)|WaitLeader|Watch)",
-    // This one reads the debug output of Go's HTTP/2 library in the server's log output.
-    skipped: ["^TestAuthority$"],
+    skipped: [
+      // This one reads the debug output of Go's HTTP/2 library in the server's log output.
+      "^TestAuthority$",
+      // etcd has not implemented these.
+      "^Test(Downgrade|MoveLeader|Snapshot)With(No|Invalid|Root|User)Auth$",
+    ],
     passedMin: 25,
   },
 };

@@ -18,6 +18,8 @@ export interface GoTests {
   readonly only?: string;
   /** Minimum number of passed tests, including subtests. Fewer means that some tests were not found. */
   readonly passedMin: number;
+  /** Matches the reasons for which a test may skip itself. By default there are none. */
+  readonly skipReasons?: RegExp;
   /** Default: true. */
   readonly isRetried?: boolean;
   readonly cwd: string;
@@ -40,7 +42,7 @@ interface Outcome {
   readonly report: string;
 }
 
-const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> => {
+const run = async ({ command, only, skipReasons, cwd, env = {} }: GoTests): Promise<Outcome> => {
   const [program, ...args] = command;
   const names = only === undefined ? [] : [`-test.run=${only}`];
   const child = spawn(program, [...args, "-test.v", ...names], {
@@ -77,6 +79,10 @@ const run = async ({ command, only, cwd, env = {} }: GoTests): Promise<Outcome> 
   const hasOnlyLeaked = /^PASS$/m.test(output) && output.includes("goroutines running after all test(s)");
   const postponed = named("SKIP").filter((name) => outputOf(name).includes("Found leaked goroutined BEFORE test"));
   const skipped = named("SKIP").filter((name) => !postponed.includes(name));
+  for (const name of skipped) {
+    const messages = messagesOfGoTest(outputOf(name));
+    assert.ok(skipReasons?.test(messages) === true, `${name} skipped itself\n${messages.slice(-2000)}`);
+  }
   return { code, passed: named("PASS"), failed, skipped, postponed, isRetryable, hasOnlyLeaked, report };
 };
 

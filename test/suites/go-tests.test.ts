@@ -14,7 +14,7 @@ function runSuite(t: TestContext, alone: string, passedMin = 1): Promise<void> {
   const script = `if [ "$2" = '-test.run=^(TestB)$' ]; then ${alone}; else ${passes("TestA")}; ${isPostponed}; fi`;
   return goTestsPass(
     { diagnostic: () => {} },
-    { command: ["sh", "-c", script, "sh"], cwd: temporaryDirOf(t), passedMin },
+    { command: ["sh", "-c", script, "sh"], cwd: temporaryDirOf(t), passedMin, skipReasons: /failpoint/ },
   );
 }
 
@@ -22,4 +22,11 @@ test("a Go test that was skipped because of an earlier test's leak must pass in 
   await runSuite(t, passes("TestB"), 2);
   await assert.rejects(runSuite(t, fails), /wrong value/);
   await assert.rejects(runSuite(t, isPostponed), /not run: TestB/);
+});
+
+test("a Go test may skip itself only for an expected reason", async (t) => {
+  const skips = (reason: string): string =>
+    `echo "=== RUN   TestB\n    b_test.go:1: ${reason}\n--- SKIP: TestB (0.00s)"`;
+  await runSuite(t, skips("needs a failpoint"));
+  await assert.rejects(runSuite(t, skips("not supported by this cluster")), /TestB skipped itself/);
 });
