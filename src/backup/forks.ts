@@ -2,8 +2,12 @@
  * Detects that two running copies of a cluster have written to one history. Stores have no locks, so both copies can
  * pass the ownership check at the same time. Both then continue from the same entry, so their log files overlap.
  */
+import { BackupError } from "./backup-error.js";
 import type { StoredLog } from "./catalog.js";
 import type { TimedBatch } from "./log-file.js";
+
+/** Thrown if a history holds a log file of another copy of the cluster. */
+export class ForkError extends BackupError {}
 
 /** A log file that has been read, and is intact. */
 export interface DecodedLog {

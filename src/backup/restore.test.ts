@@ -10,6 +10,7 @@ import {
   snapshotOf,
   withDigest,
 } from "./model-cluster.test-support.js";
+import { expiredFiles } from "./retention.js";
 import { checkSnapshot } from "./snapshot-check.js";
 import { verifyHistory } from "./verify.js";
 
@@ -240,11 +241,23 @@ for (const [condition, run] of Object.entries(mixtures)) {
   test(`never combines the writes of a cluster and its clone if ${condition}`, async () => {
     const { store, log } = await sharedWithClone(run);
     await assert.rejects(restore(store), twoCopies);
-    assert.match(await errorsOf(store), /two copies of the cluster|belongs to another history/);
+    assert.ok((await verifyHistory(store, (await readHistories(store))[0]!)).isForked);
     const { state } = await restore(store, { revision: 13 });
     assert.deepEqual(state, log[state.index - 1]!.state);
   });
 }
+
+test("retention keeps the log files that reveal a clone's snapshot", async () => {
+  const { store } = await sharedWithClone(async (each) => {
+    await write(each, 1);
+    await each.poll(hour);
+    await each.sync();
+    await write(each, 1);
+  });
+  const history = (await readHistories(store))[0]!;
+  for (const name of expiredFiles(history, history.snapshots.at(-2)!)) store.files.delete(name);
+  await assert.rejects(restore(store), new RegExp(`-15-2026\\S+ ${twoCopies.source}`));
+});
 
 test("restore and verification follow files that the leader merges concurrently", async () => {
   const cluster = await backedUp();

@@ -18,7 +18,7 @@ import {
   type StoredSnapshot,
 } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
-import { describeFork, type DecodedLog } from "./forks.js";
+import { describeFork, ForkError, type DecodedLog } from "./forks.js";
 import type { ClockStep, Point } from "./head.js";
 import { Lineage } from "./lineage.js";
 import { decodeLog } from "./log-file.js";
@@ -186,11 +186,11 @@ export async function readLog(store: BackupStore, log: StoredLog): Promise<Decod
   return { log, batches: decodeLog(log, await readWhole(store, log.name)) };
 }
 
-/** Throws BackupError if the file contradicts the history's head file. */
+/** Throws ForkError if the file contradicts the history's head file. */
 export function checkBelongsTo({ head }: History, { log, batches }: DecodedLog): void {
   const lineage = new Lineage();
   for (const { batch } of batches) lineage.add(batch);
-  if (lineage.contradicts(new Lineage(head?.segments))) throw new BackupError(`${log.name} belongs to another history`);
+  if (lineage.contradicts(new Lineage(head?.segments))) throw new ForkError(`${log.name} belongs to another history`);
 }
 
 /**
@@ -229,7 +229,7 @@ class LogReader {
     }
     const next = this.#files.find(({ log }) => log.index > last);
     if (next === undefined) throw await this.#failure(reason);
-    checkBelongsTo(history, next);
+    for (const file of this.#files) checkBelongsTo(history, file);
     return next;
   }
 

@@ -1,8 +1,7 @@
 /** Checks every file of a history without restoring it. It may run while a leader is writing that history. */
-import { BackupError } from "./backup-error.js";
 import type { BackupStore } from "./backup-store.js";
 import { gapsOf, headName, isHeadLost, isWithin, type History, type StoredSnapshot } from "./catalog.js";
-import { describeFork, type DecodedLog } from "./forks.js";
+import { describeFork, ForkError, type DecodedLog } from "./forks.js";
 import { readHistories } from "./read-histories.js";
 import { checkBelongsTo, readLog } from "./restore.js";
 import { checkSnapshot } from "./snapshot-check.js";
@@ -12,6 +11,8 @@ interface Verification {
   readonly intact: History;
   /** Descriptions of the files that are corrupt or missing, or that disagree. */
   readonly errors: readonly string[];
+  /** Whether another copy of the cluster has stored some of the files. */
+  readonly isForked: boolean;
   /**
    * Gaps in the Raft log and lost files that a leader has recorded and recovered from, and notes on what could not be
    * checked.
@@ -26,8 +27,8 @@ interface Verification {
 const roundsMax = 5;
 
 export async function verifyHistory(store: BackupStore, first: History): Promise<Verification> {
-  /** Error message by file name; null for an intact file. */
-  const results = new Map<string, string | null>();
+  /** Error by file name; null for an intact file. */
+  const results = new Map<string, Error | null>();
   let history = first;
   for (let round = 1; ; round++) {
     await checkFiles(store, history, results);
@@ -37,17 +38,25 @@ export async function verifyHistory(store: BackupStore, first: History): Promise
     const listed = new Set(current === undefined ? [] : filesOf(current).map(({ name }) => name));
     if (current === undefined || failed.every(({ name }) => listed.has(name))) break;
     history = current;
+    // A new file must be compared with those that it overlaps.
+    const firstNew = history.logs.find(({ name }) => !results.has(name))?.firstIndex ?? Infinity;
+    for (const { name, index } of history.logs) if (index >= firstNew) results.delete(name);
   }
   return report(history, results);
 }
 
 const filesOf = ({ snapshots, logs }: History): StoredSnapshot[] => [...snapshots, ...logs];
 
-async function checkFiles(store: BackupStore, history: History, results: Map<string, string | null>): Promise<void> {
+async function checkFiles(store: BackupStore, history: History, results: Map<string, Error | null>): Promise<void> {
   const check = async (name: string, read: () => Promise<unknown>): Promise<void> => {
     if (results.has(name)) return;
-    const describe = ({ message }: Error): string => (message.includes(name) ? message : `${name}: ${message}`);
-    results.set(name, await read().then(() => null, describe));
+    results.set(
+      name,
+      await read().then(
+        () => null,
+        (error: Error) => error,
+      ),
+    );
   };
   for (const snapshot of history.snapshots)
     await check(snapshot.name, () => checkSnapshot(history, snapshot, store.read(snapshot.name)));
@@ -58,16 +67,21 @@ async function checkFiles(store: BackupStore, history: History, results: Map<str
       const file = await readLog(store, log);
       checkBelongsTo(history, file);
       const fork = describeFork(file, overlapping);
-      if (fork !== null) throw new BackupError(fork);
+      if (fork !== null) throw new ForkError(fork);
       overlapping.push(file);
     });
   }
 }
 
-function report(history: History, results: ReadonlyMap<string, string | null>): Verification {
+function report(history: History, results: ReadonlyMap<string, Error | null>): Verification {
   const { id, head, isHeadCorrupt, snapshots, logs } = history;
   const isIntact = ({ name }: StoredSnapshot): boolean => results.get(name) === null;
-  const errors = filesOf(history).flatMap(({ name }) => results.get(name) ?? []);
+  const errors = filesOf(history).flatMap(({ name }) => {
+    const message = results.get(name)?.message;
+    if (message === undefined) return [];
+    return message.includes(name) ? message : `${name}: ${message}`;
+  });
+  const isForked = logs.some(({ name }) => results.get(name) instanceof ForkError);
   const warnings: string[] = [];
   if (isHeadCorrupt) errors.push(`${headName(id)} is corrupt`);
   else if (isHeadLost(history)) errors.push(`${headName(id)} is missing, so the newest files may be missing too`);
@@ -86,5 +100,5 @@ function report(history: History, results: ReadonlyMap<string, string | null>): 
     else errors.push(`${id}: ${entries} are missing`);
   }
   const intact = { ...history, snapshots: snapshots.filter(isIntact), logs: logs.filter(isIntact) };
-  return { intact, errors, warnings };
+  return { intact, errors, isForked, warnings };
 }

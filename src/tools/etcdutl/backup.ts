@@ -111,6 +111,9 @@ function hintFor(location: string, renamed: readonly string[]): string {
 const verifyRemedy =
   "Delete the corrupt files, or replace them from a copy. Within a minute, a running leader records what is missing and " +
   "takes a new snapshot if one is needed; then verify again. If the cluster is lost, restore a listed range with --to-revision.";
+const forkRemedy =
+  "Stop the unwanted copy of the cluster, and give the cluster an empty location. Do not delete only the files named above: " +
+  "the copy may have stored others, including snapshots, which a restore could then no longer recognize.";
 
 /** A state that has been rebuilt from a backup. */
 interface BuiltState extends Point {
@@ -212,7 +215,8 @@ export const verifyCommand = command({
         results.map(({ intact }) => intact),
       );
       const errors = results.flatMap((result) => result.errors);
+      const remedy = results.some(({ isForked }) => isForked) ? forkRemedy : verifyRemedy;
       if (errors.length > 0)
-        throw new BackupError(`the backup failed verification:\n  ${errors.join("\n  ")}\n${verifyRemedy}`);
+        throw new BackupError(`the backup failed verification:\n  ${errors.join("\n  ")}\n${remedy}`);
     }),
 });
