@@ -1,6 +1,6 @@
 /** Builds the Rust parts of a release for one architecture, and lists the crates in them. */
 import { readFileSync } from "node:fs";
-import { basename, dirname, join, resolve } from "node:path";
+import { basename, dirname, join, relative, resolve } from "node:path";
 import { rustTarget, type Architecture } from "./architectures.js";
 import { licenseTextsIn, type Component } from "./components.js";
 import { progress, root, run, sourceDirectory } from "./host.js";
@@ -24,7 +24,9 @@ export async function stripped(release: Release, architecture: Architecture, pat
 async function toolchainVariables(architecture: Architecture): Promise<Record<string, string>> {
   const gcc = await gnuTool(architecture, "gcc");
   const target = rustTarget(architecture).replaceAll("-", "_");
-  const linkArgs = ["-fPIC", join(sourceDirectory, "res-query.c"), "-lresolv"].map((each) => `-Clink-arg=${each}`);
+  // Cargo hashes these flags into file names, which order the code. They must not contain the checkout's path.
+  const resQuery = relative(join(root, "native"), join(sourceDirectory, "res-query.c"));
+  const linkArgs = ["-fPIC", resQuery, "-lresolv"].map((each) => `-Clink-arg=${each}`);
   return {
     [`CC_${target}`]: gcc,
     [`AR_${target}`]: await gnuTool(architecture, "ar"),
