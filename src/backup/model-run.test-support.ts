@@ -13,7 +13,6 @@ import {
   restore,
   snapshotOf,
   withDigest,
-  type ModelState,
   type Restored,
   type StoreCall,
 } from "./model-cluster.test-support.js";
@@ -314,7 +313,7 @@ class ModelRun {
   }
 
   /** Restores, and checks that the result is a state of the source and is reported truthfully. */
-  async #restoreExact(target: RestoreTarget, directory: string): Promise<ModelState | null> {
+  async #restoreExact(target: RestoreTarget, directory: string): Promise<Restored | null> {
     const restored = await this.#tryRestore(target, directory);
     if (restored === null) return null;
     const { state, point, history } = restored;
@@ -324,12 +323,12 @@ class ModelRun {
       "a restore differs from the source",
     );
     assert.deepEqual([point.index, point.revision], [state.index, state.revision], "a restore misreports its state");
-    return state;
+    return restored;
   }
 
   async #checkNewest(directory: string, source: ModelCluster): Promise<void> {
     const newest = Math.max(this.#lastListed(directory), this.#confirmed.get(directory) ?? 0);
-    const state = await this.#restoreExact({}, directory);
+    const state = (await this.#restoreExact({}, directory))?.state ?? null;
     assert.ok(state === null || state.index >= newest, "a restore of the newest state returned an older one");
     const head = `${directory}/0-head.json`;
     const hasHead = this.#disk.files.has(head) && !this.#corrupt.has(head);
@@ -339,16 +338,19 @@ class ModelRun {
 
   async #checkRevision(directory: string, source: ModelCluster): Promise<void> {
     const revision = Math.max(1, source.last.revision + 1 - this.#prng.below(80));
-    const state = await this.#restoreExact({ revision }, directory);
+    const state = (await this.#restoreExact({ revision }, directory))?.state ?? null;
     assert.equal(state?.revision ?? revision, revision, "a restore returned another revision");
     const isRestorable = [...this.#restorable(directory)].some((i) => source.log[i - 1]!.state.revision === revision);
     assert.ok(state !== null || !isRestorable, "a restore failed although intact files lead to the state");
   }
 
-  async #checkTime(directory: string, source: ModelCluster): Promise<void> {
-    const timeMs = this.#pick(source.log.slice(-80))!.timeMs + this.#prng.below(3000);
-    const state = await this.#restoreExact({ timeMs }, directory);
-    if (state === null) return;
+  async #checkTime(directory: string, writer: ModelCluster): Promise<void> {
+    const timeMs = this.#pick(writer.log.slice(-80))!.timeMs + this.#prng.below(3000);
+    const restored = await this.#restoreExact({ timeMs }, directory);
+    if (restored === null) return;
+    const { state, history } = restored;
+    // A copy of the writer may have merged the directory into its own history, and continued it.
+    const source = this.#writers.get(history)!;
     const [last, next] = [source.log[state.index - 1]!, source.log[state.index]];
     const wasCurrent = this.#timeline.some(
       ({ fromMs, toMs, lengths }) =>

@@ -17,6 +17,8 @@ const regressionSeeds = [
   1570,
   // The oldest snapshot that retention keeps disappears while the head is rewritten.
   226615022,
+  // A copy of a cluster continues a directory under another name.
+  1658018674,
 ];
 const seeds = chooseSeeds(seedCount, regressionSeeds);
 
