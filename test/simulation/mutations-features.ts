@@ -49,7 +49,7 @@ export const featureMutations: readonly Mutation[] = [
   {
     name: "a read replica prevents a replacement",
     rule: "a successor does not count toward --max-learners",
-    edits: [edit("server/cluster/replacements", "Math.max(learnersMax, view.members.size + 1)", "learnersMax")],
+    edits: [edit("server/cluster/replacements", "learnersMax + view.members.size + 1", "learnersMax")],
   },
   {
     name: "abandoning removes a successor that has become a voter",

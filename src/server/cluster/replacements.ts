@@ -158,8 +158,8 @@ export class Replacements {
   get learnersMax(): number {
     const { learnersMax, view } = this.#options;
     if (!this.#areConditionsObserved) return learnersMax;
-    // Every voter could be replaced at once, so the limit cannot reject one of two members that rejoin together.
-    return Math.max(learnersMax, view.members.size + 1);
+    // Before the entry is applied, every voter could be replaced, and read replicas could be added up to their limit.
+    return learnersMax + view.members.size + 1;
   }
 
   get #areConditionsObserved(): boolean {
