@@ -170,7 +170,9 @@ export class Checker {
 
   /** Checks that a leader has applied all earlier config changes in its log before it appends another (thesis §4.1). */
   #checkConfChangeProposal(member: CheckedMember, index: number, term: number): void {
-    const { appliedIndex, disk } = member;
+    const { disk } = member;
+    // Raft adopts a snapshot's configuration at once, before the apply thread has installed its database.
+    const appliedIndex = Math.max(member.appliedIndex, disk.installedIndex);
     const isPending = (other: { index: number; term: number }): boolean =>
       other.index > appliedIndex && other.index < index && (other.term === term || disk.holds(other.index, other.term));
     const pending = this.#confChanges.find(isPending);

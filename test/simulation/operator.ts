@@ -148,13 +148,14 @@ export class Operator {
     }
   }
 
-  /** A member that has disk space again must clear its own alarm. */
+  /** A member that has disk space again must clear its own alarm, unless it stays cut off from the leader. */
   #disarm(): void {
     const world = this.#world;
     const rpc = maintenanceRpc.Alarm;
     for (const memberID of world.checker.oracle.noSpaceIds) {
       const member = world.memberOf(memberID)!;
-      if (!member.isFrozen && !member.hadQuota && world.isActive(member)) continue;
+      const staysCutOff = world.leader.isFrozen && !world.network.isIntact(member, world.leader);
+      if (!member.isFrozen && !staysCutOff && !member.hadQuota && world.isActive(member)) continue;
       const message = rpc.encode({ action: AlarmAction.DEACTIVATE, alarm: AlarmType.NOSPACE, memberID });
       callUnary(world, world.leader, { rpc, message, timeoutMs: pollMs, cancels: true }, () => {});
     }
