@@ -27,6 +27,8 @@ const stricter: readonly (readonly [RegExp, string])[] = [
   [/^(?=.*issuer: (subject of the root|empty subject))(?=.*(key ID|version [12]))/, "certificate signature failure"],
   [/presents 16 old keys/, "certificate signed by unknown authority"],
   [/names with a trailing dot/, "certificate is valid for localhost."],
+  // Go does not enforce this exclusion.
+  [/^(?=.*IPv4-mapped address)(?=.*excludes IPv6)/, 'IP address "::ffff:127.0.0.1" is excluded by a constraint'],
 ];
 
 /** Returns one character per role: "+" for accepted, "-" for rejected. */
