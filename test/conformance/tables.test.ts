@@ -188,6 +188,8 @@ etcdTest("membership rules", (_, { etcd }) =>
     const { member } = await first.call("Cluster/MemberAdd", { peerURLs: [unused[0]!], isLearner: true });
     const removed = (member as JsonObject)["ID"]!;
     await first.call("Cluster/MemberRemove", { ID: removed });
+    // etcd derives an ID from the URLs and the current second, and rejects the ID of a removed member.
+    if (words.includes("url8")) await sleep(1000);
     const members = kinds.includes("learner") ? [...voters, await cluster.addLearner([etcd])] : voters;
     const ID = id === "8" ? removed : ((await members[Number(id) - 1]?.id()) ?? id!);
     const peerURLs = words

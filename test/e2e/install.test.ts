@@ -30,6 +30,8 @@ const within = { timeout: 1_200_000 * patience };
 /** Environment for npm, with the opt-ins that recent versions require for git dependencies and install scripts. */
 const env: NodeJS.ProcessEnv = {
   ...npmEnvironment(),
+  // `npm run --silent` would hide the errors that the tests read.
+  npm_config_loglevel: "notice",
   npm_config_allow_git: "all",
   npm_config_dangerously_allow_all_scripts: "true",
 };
