@@ -14,7 +14,8 @@ import type { Member } from "./member.js";
 
 const seeds = Number(process.env["RAFT_SEEDS"] ?? 300);
 const firstSeed = Number(process.env["RAFT_SEED"] ?? chooseSeed());
-const stepsPerSeed = 3000;
+/** Enough for any range of seeds to reach the rarest situations, transfers and snapshots, as often as the test requires. */
+const stepsPerSeed = 9000;
 const ids = [1n, 2n, 3n, 4n, 5n];
 
 /** How often all runs together reached each situation. */
