@@ -14,7 +14,7 @@ import type { Member } from "./member.js";
 
 const seeds = Number(process.env["RAFT_SEEDS"] ?? 300);
 const firstSeed = Number(process.env["RAFT_SEED"] ?? chooseSeed());
-/** Enough for any range of seeds to reach the rarest situations, transfers and snapshots, as often as the test requires. */
+/** Shorter runs often reach fewer leadership transfers than the test requires. */
 const stepsPerSeed = 9000;
 const ids = [1n, 2n, 3n, 4n, 5n];
 
