@@ -6,6 +6,7 @@
  * wait here, up to `logBytesMax`, and then in the member's buffer; if that overflows, a new snapshot closes the gap.
  */
 import { createHash, type Hash } from "node:crypto";
+import { ancestryAt, encodeAncestryPage, type Ancestry } from "./ancestry.js";
 import { BackupError } from "./backup-error.js";
 import type { BackupStore } from "./backup-store.js";
 import {
@@ -20,8 +21,8 @@ import {
 import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
 import { HistoryHead } from "./history-head.js";
-import { readBatches, type EntriesPart } from "./log-file.js";
-import { OwnershipCheck, type MemberLog, type Ownership } from "./ownership.js";
+import { encodeAncestryBatch, readBatches, type EntriesPart } from "./log-file.js";
+import { bufferedEntry, OwnershipCheck, type MemberLog, type Ownership } from "./ownership.js";
 import { expiredFiles, SnapshotAges } from "./retention.js";
 import { checkSnapshot } from "./snapshot-check.js";
 import { CorruptFileError } from "./store-errors.js";
@@ -133,6 +134,7 @@ interface Claim {
 interface RecentLog {
   readonly name: string;
   readonly parts: readonly EntriesPart[];
+  readonly ancestry: Ancestry;
 }
 
 export class BackupJob {
@@ -274,14 +276,23 @@ export class BackupJob {
    * Resumes the most advanced backup history that this cluster wrote (the first of `own`), or starts a new one if there
    * is none.
    */
-  #resume({ own, clockSteps, others }: Ownership, { vanished, isConsistent }: Survey): void {
+  #resume({ own, clockSteps, lastRequest, others }: Ownership, { vanished, isConsistent }: Survey): void {
     const { cluster, retentionMs, wallMs, monotonicMs, randomId } = this.#options;
     const [history] = own;
     const previous = others.some(({ directories }) => directories.includes(this.#claim?.id ?? "")) ? null : this.#claim;
     const id = history?.id ?? previous?.id ?? historyName(wallMs(), randomId());
     const isSame = previous?.id === id && history !== undefined;
     const ages = isSame ? previous.ages : new SnapshotAges(history, retentionMs, monotonicMs);
-    const head = new HistoryHead({ store: this.#store, id, cluster, writer: this.#id, own, clockSteps, ages });
+    const head = new HistoryHead({
+      store: this.#store,
+      id,
+      cluster,
+      writer: this.#id,
+      own,
+      clockSteps,
+      lastRequest,
+      ages,
+    });
     if (isSame) head.inherit(previous.head);
     else this.#recent = [];
     this.#claim = { id, head, ages };
@@ -388,15 +399,17 @@ export class BackupJob {
   }
 
   async #storeLog({ id, head }: Claim): Promise<void> {
+    const { source, monotonicMs } = this.#options;
     const parts = this.#pending;
     const { firstIndex } = parts[0]!;
     this.#isSealed = true;
-    const isThrottled = this.#options.monotonicMs() - this.#pendingSinceMs >= unthrottledBelowMs;
-    await head.takeOver(this.#options.source);
-    const name = await this.#writeLog(id, parts, isThrottled);
+    const isThrottled = monotonicMs() - this.#pendingSinceMs >= unthrottledBelowMs;
+    await head.takeOver(source);
+    const ancestry = ancestryAt(firstIndex - 1, await source.lineage(), head.lastRequest);
+    const name = await this.#writeLog(id, parts, ancestry, isThrottled);
     if (firstIndex > head.endIndex + 1) this.#snapshotIndexMin = firstIndex - 1;
     if (firstIndex - 1 !== this.#recent.at(-1)?.parts.at(-1)!.index) this.#recent = [];
-    this.#recent.push({ name, parts });
+    this.#recent.push({ name, parts, ancestry });
     head.addLog(
       parts.flatMap(({ bytes }) => [...readBatches(name, bytes)]),
       parts.at(-1)!,
@@ -404,9 +417,14 @@ export class BackupJob {
     this.#pending = [];
   }
 
-  async #writeLog(history: string, parts: readonly EntriesPart[], isThrottled: boolean): Promise<string> {
+  async #writeLog(
+    history: string,
+    parts: readonly EntriesPart[],
+    ancestry: Ancestry,
+    isThrottled: boolean,
+  ): Promise<string> {
     const name = logName(history, { ...parts.at(-1)!, firstIndex: parts[0]!.firstIndex });
-    const chunks = parts.map(({ bytes }) => bytes);
+    const chunks = [...parts.map(({ bytes }) => bytes), encodeAncestryBatch(ancestry, parts.at(-1)!)];
     await this.#writer.write(name, chunks, isThrottled);
     return name;
   }
@@ -422,7 +440,7 @@ export class BackupJob {
     this.#recent = [];
     if (recent.length === 1) return;
     await this.#attempt(async () => {
-      await this.#writeLog(id, parts, isThrottled);
+      await this.#writeLog(id, parts, recent[0]!.ancestry, isThrottled);
       await this.#delete(recent.map(({ name }) => name));
     });
   }
@@ -478,8 +496,8 @@ export class BackupJob {
   }
 
   /**
-   * Yields a snapshot followed by its SHA-256. The file is completed only after the backed-up Raft log has reached the
-   * snapshot's index, because the Raft log is what proves which cluster a backup history belongs to.
+   * Yields a snapshot, its ancestry and their SHA-256. The file is completed only after the backed-up Raft log has reached
+   * the snapshot's index, because the Raft log is what proves which cluster a backup history belongs to.
    */
   async *#snapshotFile(
     history: string,
@@ -487,14 +505,25 @@ export class BackupJob {
     chunks: AsyncIterable<Uint8Array>,
     hash: Hash,
   ): AsyncGenerator<Uint8Array> {
+    const { source } = this.#options;
+    const lastEntry = await bufferedEntry(source, index);
     for await (const chunk of this.#untilStopped(chunks)) {
       hash.update(chunk);
       yield chunk;
     }
-    for (let polls = 0; (await this.#flush(history)).head.endIndex < index; polls++)
-      if (polls === catchUpPollsMax)
-        throw new BackupError(`the stored Raft log did not reach the snapshot at entry ${index}`);
-    yield hash.copy().digest();
+    const { lastRequest } = await this.#storeUpTo(history, index);
+    // The last entry may be empty, and then is the same in any copy of the cluster.
+    const entry = lastRequest !== null && lastRequest.index <= index ? lastRequest : lastEntry;
+    const page = encodeAncestryPage(ancestryAt(index, await source.lineage(), entry));
+    yield Buffer.concat([page, hash.update(page).copy().digest()]);
+  }
+
+  async #storeUpTo(history: string, index: number): Promise<HistoryHead> {
+    for (let polls = 0; polls <= catchUpPollsMax; polls++) {
+      const { head } = await this.#flush(history);
+      if (head.endIndex >= index) return head;
+    }
+    throw new BackupError(`the stored Raft log did not reach the snapshot at entry ${index}`);
   }
 
   async *#untilStopped(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {

@@ -32,6 +32,7 @@ interface HistoryHeadOptions {
    * Backward jumps of the leader's clock that occur in the `own` histories, but that their head files do not record.
    */
   readonly clockSteps: readonly ClockStep[];
+  readonly lastRequest: EntryDigest | null;
   readonly ages: SnapshotAges;
 }
 
@@ -54,7 +55,7 @@ export class HistoryHead {
     const { own } = options;
     for (const end of own.map(endOf)) if (end !== null && end.index > this.endIndex) this.#end = pointOf(end);
     const head = own[0]?.head ?? null;
-    this.#lastRequest = head?.end.index === this.endIndex ? head.lastRequest : null;
+    this.#lastRequest = options.lastRequest;
     this.#clockSteps = own.flatMap((history) => history.head?.clockSteps ?? []);
     for (const step of options.clockSteps) this.#addClockStep(step);
     this.#skipped = own.flatMap((history) => history.head?.skipped ?? []);
@@ -70,6 +71,11 @@ export class HistoryHead {
 
   get endTimeMs(): number {
     return this.#end?.timeMs ?? 0;
+  }
+
+  /** The last stored request that is known, or null. */
+  get lastRequest(): EntryDigest | null {
+    return this.#lastRequest;
   }
 
   /** Records a log file that has been stored. */

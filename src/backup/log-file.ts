@@ -5,10 +5,15 @@
  *   u32 length of everything after the checksum, u32 CRC32C of those bytes,
  *   f64 Unix time in milliseconds, f64 index of the first entry, f64 term, u32 count,
  *   u32 ends[count], u8 types[count], the entries' bytes
+ *
+ * The file ends with its ancestry (ancestry.ts), as JSON in a batch of one entry of type `ancestryType`. That batch
+ * repeats the last index, so versions that do not know the type skip it as already applied.
  */
 import { EntryBatch } from "../platform/base/index.js";
 import { crc32c } from "../platform/native/index.js";
+import { decodeAncestry, unknownAncestry, type Ancestry } from "./ancestry.js";
 import type { StoredLog } from "./catalog.js";
+import { encodeCheckedJson } from "./checked-json.js";
 import type { Point } from "./head.js";
 import { CorruptFileError } from "./store-errors.js";
 
@@ -23,6 +28,12 @@ export interface EntriesPart extends Point {
   readonly bytes: Uint8Array<ArrayBuffer>;
 }
 
+interface LogContent {
+  readonly batches: TimedBatch[];
+  readonly ancestry: Ancestry;
+}
+
+const ancestryType = 255;
 const prefixBytes = 8;
 const headerBytes = 28;
 
@@ -51,6 +62,14 @@ export function encodeBatches(batches: readonly TimedBatch[]): Uint8Array<ArrayB
   return bytes;
 }
 
+/** Returns the final batch of a log file whose entries end at `end`. */
+export function encodeAncestryBatch(ancestry: Ancestry, end: Point): Uint8Array {
+  const bytes = encodeCheckedJson(ancestry);
+  const [types, ends] = [Uint8Array.of(ancestryType), Uint32Array.of(bytes.length)];
+  const batch = new EntryBatch({ firstIndex: end.index, term: 0, types, ends, bytes });
+  return encodeBatches([{ batch, timeMs: end.timeMs }]);
+}
+
 /** Yields the batches in `bytes`, as views. Throws CorruptFileError with the offset of any corruption. */
 export function* readBatches(name: string, bytes: Uint8Array): Generator<TimedBatch, void> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -74,12 +93,11 @@ export function* readBatches(name: string, bytes: Uint8Array): Generator<TimedBa
   }
 }
 
-/**
- * Returns the batches of a log file. Throws CorruptFileError unless they are exactly the entries that its name
- * specifies.
- */
-export function decodeLog({ name, firstIndex, index }: StoredLog, bytes: Uint8Array): TimedBatch[] {
+/** Decodes a log file. Throws CorruptFileError unless it holds exactly the entries that its name specifies. */
+export function decodeLog({ name, firstIndex, index }: StoredLog, bytes: Uint8Array): LogContent {
   const batches = [...readBatches(name, bytes)];
+  const hasAncestry = batches.at(-1)?.batch.types[0] === ancestryType;
+  const ancestry = hasAncestry ? decodeAncestry(batches.pop()!.batch.bytes) : unknownAncestry;
   let next = firstIndex;
   for (const { batch } of batches) {
     if (batch.firstIndex !== next) break;
@@ -87,5 +105,5 @@ export function decodeLog({ name, firstIndex, index }: StoredLog, bytes: Uint8Ar
   }
   if (next !== index + 1 || batches.at(-1)?.batch.lastIndex !== index)
     throw new CorruptFileError(`${name} is corrupt: it does not hold entries ${firstIndex} to ${index}`);
-  return batches;
+  return { batches, ancestry };
 }

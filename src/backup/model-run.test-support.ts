@@ -178,7 +178,8 @@ class ModelRun {
     else {
       // If possible, truncate a log file at a batch boundary, which no checksum detects.
       const firstBatchBytes = 8 + Buffer.from(bytes).readUInt32LE(0);
-      this.#disk.files.set(name, bytes.subarray(0, firstBatchBytes < bytes.length ? firstBatchBytes : 10));
+      const hasSeveralEntries = name.endsWith(".log") && indexesOf(name)[0] < indexesOf(name)[1];
+      this.#disk.files.set(name, bytes.subarray(0, hasSeveralEntries ? firstBatchBytes : 10));
     }
     if (kind >= 2) this.#corrupt.add(name);
     if (name.endsWith(".json")) this.#confirmed.delete(directoryOf(name));

@@ -5,7 +5,7 @@
 import type { BackupStore } from "./backup-store.js";
 import { endOf, type History } from "./catalog.js";
 import type { ClockStep } from "./head.js";
-import { digestOf, Lineage, type Segment } from "./lineage.js";
+import { digestOf, Lineage, type EntryDigest, type Segment } from "./lineage.js";
 import { readBatches, type EntriesPart } from "./log-file.js";
 import { readTail, type Tail } from "./tail.js";
 
@@ -25,6 +25,8 @@ export interface Ownership {
    * yet.
    */
   readonly clockSteps: readonly ClockStep[];
+  /** The last known request in the history to continue, which its head file may not record yet. */
+  readonly lastRequest: EntryDigest | null;
   /** Backup histories that are not proven to come from the member's Raft log, and that it must not modify. */
   readonly others: readonly History[];
   /** If true, the location belongs to another history, and the member must not write to it at all. */
@@ -84,6 +86,7 @@ export class OwnershipCheck {
     return {
       own,
       clockSteps,
+      lastRequest: own.length === 0 ? null : tails.get(own[0]!)!.lastRequest,
       others,
       isBlocked: isTaken && !own.some(({ id, head }) => head !== null || id === current),
     };
@@ -94,17 +97,17 @@ export class OwnershipCheck {
     if (history.head !== null && history.head.cluster !== this.#cluster) return "foreign";
     if (own.lastIndex < end || own.contradicts(tail.lineage)) return "foreign";
     const { lastRequest } = tail;
-    const digest = lastRequest === null ? null : await this.#bufferedDigest(lastRequest.index);
-    if (digest !== null && digest !== lastRequest?.digest) return "foreign";
-    const sharedIndex = digest === null ? 0 : lastRequest!.index;
+    const buffered = lastRequest === null ? null : await bufferedEntry(this.#member, lastRequest.index);
+    if (buffered !== null && buffered.digest !== lastRequest?.digest) return "foreign";
+    const sharedIndex = buffered?.index ?? 0;
     return tail.lineage.lastIndex >= end && own.continues(tail.lineage, sharedIndex) ? "own" : "unproven";
   }
+}
 
-  /** Returns the digest of the member's entry at `index`, or null if the entry is no longer buffered. */
-  async #bufferedDigest(index: number): Promise<string | null> {
-    const part = await this.#member.entries(index);
-    if (part?.firstIndex !== index) return null;
-    const [first] = readBatches("the member's log", part.bytes);
-    return digestOf(first!.batch, index);
-  }
+/** Identifies the member's entry at `index`. Returns null if the entry is not buffered. */
+export async function bufferedEntry(member: MemberLog, index: number): Promise<EntryDigest | null> {
+  const part = await member.entries(index);
+  if (part?.firstIndex !== index) return null;
+  const [first] = readBatches("the member's log", part.bytes);
+  return { index, digest: digestOf(first!.batch, index) };
 }

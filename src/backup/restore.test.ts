@@ -1,6 +1,8 @@
 /** Tests of restoring and verifying a backup that the real job has written. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { BackupError } from "./backup-error.js";
+import { Lineage } from "./lineage.js";
 import { readHistories } from "./read-histories.js";
 import {
   MemoryStore,
@@ -10,7 +12,6 @@ import {
   snapshotOf,
   withDigest,
 } from "./model-cluster.test-support.js";
-import { expiredFiles } from "./retention.js";
 import { checkSnapshot } from "./snapshot-check.js";
 import { verifyHistory } from "./verify.js";
 
@@ -109,7 +110,7 @@ test("detects a log file that was truncated between two batches", async () => {
   const { store } = await backedUp();
   const name = logEndingAt(store, 13);
   const bytes = store.files.get(name)!;
-  store.files.set(name, bytes.subarray(0, bytes.length / 2));
+  store.files.set(name, bytes.subarray(0, 8 + Buffer.from(bytes).readUInt32LE(0)));
   await assert.rejects(restore(store), /unusable after revision 11: .* does not hold entries 14 to 15/);
   assert.match(await errorsOf(store), /does not hold entries 14 to 15/);
 });
@@ -196,7 +197,7 @@ async function sharedWithClone(run: (each: ModelCluster, isClone: boolean) => Pr
   return cluster;
 }
 
-const twoCopies = /differ at entry \d+: two copies of the cluster have written to this backup/;
+const twoCopies = /differ (at entry \d+|in earlier entries): two copies of the cluster have written to this backup/;
 
 test("verification names the file of a clone, without which the cluster can be restored", async () => {
   const cluster = await sharedWithClone((each, isClone) => write(each, isClone ? 1 : 2));
@@ -247,16 +248,66 @@ for (const [condition, run] of Object.entries(mixtures)) {
   });
 }
 
-test("retention keeps the log files that reveal a clone's snapshot", async () => {
-  const { store } = await sharedWithClone(async (each) => {
-    await write(each, 1);
-    await each.poll(hour);
-    await each.sync();
-    await write(each, 1);
+/** Ways in which a cluster and its clone can diverge, and keep equal terms and revisions. */
+const divergences: Readonly<Record<string, (each: ModelCluster) => Promise<void>>> = {
+  "each elects a leader": (each) => write(each.elect(), 1),
+  "each elects a second leader that commits no request": async (each) => {
+    await write(each.elect(), 1);
+    await each.elect().sync();
+  },
+  "their summaries lack the first request of the term": async (each) => {
+    await write(each.elect(), 1);
+    each.members[0]!.lineage = new Lineage();
+    each.members[0]!.lineage.mark(each.last.index, each.term);
+  },
+  "a leader stops before it writes the head, and its successor knows only the last request": async (each) => {
+    const name = each.store.named(".json")[0]!;
+    const head = each.store.files.get(name)!;
+    await write(each.elect(), 1);
+    each.store.files.set(name, head);
+    each.members[1]!.lineage = new Lineage();
+    each.members[1]!.lineage.add(each.log.at(-1)!.batch);
+    await each.elect(1).sync();
+  },
+};
+
+for (const [condition, diverge] of Object.entries(divergences)) {
+  test(`no selection of the files of two copies restores the writes of both if ${condition}`, async () => {
+    const cluster = await backedUp();
+    const common = [...cluster.store.files].filter(([name]) => !name.endsWith(".json"));
+    const copies = [cluster, cluster.copy(new MemoryStore(new Map(cluster.store.files)))];
+    for (const each of copies) await diverge(each);
+    cluster.clock.advance(hour);
+    for (const each of copies) await each.sync().then(() => write(each, 1));
+    const later = copies.flatMap(({ store }) => [...store.files]).filter(([name]) => /-1[57]-2026/.test(name));
+    assert.equal(later.filter(([name]) => name.endsWith(".db")).length, 2);
+
+    const restored = new Set<string>();
+    for (let selection = 0; selection < 2 ** later.length; selection++) {
+      const store = new MemoryStore(new Map([...common, ...later.filter((_, i) => (selection >> i) & 1)]));
+      try {
+        restored.add((await restore(store, { revision: 17 })).state.hash);
+      } catch (error) {
+        assert.ok(error instanceof BackupError);
+        if (twoCopies.test(error.message)) assert.match(await errorsOf(store), twoCopies);
+      }
+    }
+    assert.deepEqual(restored, new Set(copies.map(({ last }) => last.hash)));
   });
-  const history = (await readHistories(store))[0]!;
-  for (const name of expiredFiles(history, history.snapshots.at(-2)!)) store.files.delete(name);
-  await assert.rejects(restore(store), new RegExp(`-15-2026\\S+ ${twoCopies.source}`));
+}
+
+test("a restore passes over a clone's snapshot, and verification names it", async () => {
+  const cluster = await backedUp();
+  const clone = cluster.copy(new MemoryStore(new Map(cluster.store.files)));
+  for (const each of [cluster, clone]) await write(each.elect(), 1);
+  await clone.poll(hour);
+  await clone.sync();
+  const name = clone.store.named(".db").at(-1)!;
+  cluster.store.files.set(name, clone.store.files.get(name)!);
+  const { state, unusable } = await restore(cluster.store);
+  assert.deepEqual([state, unusable], [cluster.last, [name]]);
+  const { errors, isForked } = await verifyHistory(cluster.store, (await readHistories(cluster.store))[0]!);
+  assert.deepEqual([errors, isForked], [[`${name} belongs to another history`], true]);
 });
 
 test("restore and verification follow files that the leader merges concurrently", async () => {

@@ -3,6 +3,7 @@
  * may run while a leader is writing that history.
  */
 import type { EntryBatch } from "../platform/base/index.js";
+import { unknownAncestry } from "./ancestry.js";
 import { BackupError } from "./backup-error.js";
 import { readWhole, type BackupStore } from "./backup-store.js";
 import {
@@ -18,7 +19,7 @@ import {
   type StoredSnapshot,
 } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
-import { describeFork, ForkError, type DecodedLog } from "./forks.js";
+import { decodedFile, describeFork, ForkError, type DecodedFile } from "./forks.js";
 import type { ClockStep, Point } from "./head.js";
 import { Lineage } from "./lineage.js";
 import { decodeLog } from "./log-file.js";
@@ -76,14 +77,15 @@ export async function restoreState(options: RestoreOptions): Promise<Point> {
   if (target.timeMs !== undefined) await checkTimeIsUnambiguous(store, history, target.timeMs);
   let failure: Error | undefined;
   for (const snapshot of usableSnapshots(history, target)) {
+    let ancestry = unknownAncestry;
     try {
-      await builder.load(checkedChunks(history, snapshot, store.read(snapshot.name)));
+      await builder.load(checkedChunks(history, snapshot, store.read(snapshot.name), (found) => (ancestry = found)));
     } catch (error) {
       failure ??= error as Error;
       onUnusable(snapshot.name, error as Error);
       continue;
     }
-    return checkedPoint(builder, await replayLog(options, snapshot));
+    return checkedPoint(builder, await replayLog(options, decodedFile(snapshot, ancestry)));
   }
   throw new BackupError(`cannot restore ${targetText(target)}: no usable snapshot leads to it: ${failure!.message}`);
 }
@@ -152,15 +154,15 @@ function isReached(history: History, { revision, timeMs }: RestoreTarget, point:
   return isAtEnd || point.timeMs > timeMs;
 }
 
-async function replayLog(options: RestoreOptions, snapshot: StoredSnapshot): Promise<Point> {
+async function replayLog(options: RestoreOptions, snapshot: DecodedFile): Promise<Point> {
   const { history, target, builder, onProgress } = options;
   const { revision = Infinity, timeMs = Infinity } = target;
-  const reader = new LogReader(options);
+  const reader = new LogReader(options, snapshot);
   const total = reachOf(history, snapshot).index - snapshot.index;
   let at: Point = { index: snapshot.index, revision: snapshot.revision, timeMs: snapshot.timeMs };
   while (!isReached(history, target, at)) {
-    const { log, batches } = await reader.after(at.index);
-    for (const { batch, timeMs: committedMs } of batches) {
+    const log = await reader.after(at.index);
+    for (const { batch, timeMs: committedMs } of log.batches) {
       if (batch.lastIndex <= at.index) continue;
       if (committedMs > timeMs) return { ...at, revision: await builder.revision() };
       const rest = batch.slice(Math.max(batch.firstIndex, at.index + 1), batch.lastIndex);
@@ -175,22 +177,21 @@ async function replayLog(options: RestoreOptions, snapshot: StoredSnapshot): Pro
   return at;
 }
 
-async function checkRevision(builder: StateBuilder, file: StoredLog): Promise<void> {
+async function checkRevision(builder: StateBuilder, file: DecodedFile): Promise<void> {
   const revision = await builder.revision();
   if (revision !== file.revision)
     throw new BackupError(`${file.name} leads to revision ${revision}, but the cluster was at ${file.revision}`);
 }
 
 /** Throws BackupError if the file is corrupt. */
-export async function readLog(store: BackupStore, log: StoredLog): Promise<DecodedLog> {
-  return { log, batches: decodeLog(log, await readWhole(store, log.name)) };
+export async function readLog(store: BackupStore, log: StoredLog): Promise<DecodedFile> {
+  const { ancestry, batches } = decodeLog(log, await readWhole(store, log.name));
+  return decodedFile(log, ancestry, batches);
 }
 
 /** Throws ForkError if the file contradicts the history's head file. */
-export function checkBelongsTo({ head }: History, { log, batches }: DecodedLog): void {
-  const lineage = new Lineage();
-  for (const { batch } of batches) lineage.add(batch);
-  if (lineage.contradicts(new Lineage(head?.segments))) throw new ForkError(`${log.name} belongs to another history`);
+export function checkBelongsTo({ head }: History, { name, lineage }: DecodedFile): void {
+  if (lineage.contradicts(new Lineage(head?.segments))) throw new ForkError(`${name} belongs to another history`);
 }
 
 /**
@@ -204,17 +205,18 @@ class LogReader {
   readonly #attempted = new Set<string>();
   #logs: readonly StoredLog[];
   /** The files that have been read, and do not end before the current entry. */
-  #files: DecodedLog[] = [];
+  #files: DecodedFile[];
 
-  constructor(options: RestoreOptions) {
+  constructor(options: RestoreOptions, snapshot: DecodedFile) {
     this.#options = options;
     this.#logs = options.history.logs;
+    this.#files = [snapshot];
   }
 
-  async after(last: number): Promise<DecodedLog> {
+  async after(last: number): Promise<DecodedFile> {
     const { store, history } = this.#options;
     let reason = `entry ${last + 1} is missing`;
-    this.#files = this.#files.filter(({ log }) => log.index >= last);
+    this.#files = this.#files.filter(({ index }) => index >= last);
     for (let log = this.#findUnread(last); log !== undefined; log = this.#findUnread(last)) {
       this.#attempted.add(log.name);
       try {
@@ -227,7 +229,7 @@ class LogReader {
       const fork = describeFork(this.#files.at(-1)!, this.#files.slice(0, -1));
       if (fork !== null) throw await this.#failure(fork);
     }
-    const next = this.#files.find(({ log }) => log.index > last);
+    const next = this.#files.find(({ index }) => index > last);
     if (next === undefined) throw await this.#failure(reason);
     for (const file of this.#files) checkBelongsTo(history, file);
     return next;

@@ -69,7 +69,5 @@ export class SnapshotAges {
 export function expiredFiles({ snapshots, logs }: History, base: StoredSnapshot): string[] {
   const older = snapshots.slice(0, snapshots.indexOf(base));
   const lastIndex = logs.reduce((last, { index }) => Math.max(last, index), 0);
-  // If a copy of the cluster stored the second snapshot, only the log files that end there show it (forks.ts).
-  const firstKept = snapshots[older.length + 1]?.index === base.index ? base.index : base.index + 1;
-  return [...older, ...logs.filter(({ index }) => index < firstKept && index < lastIndex)].map(({ name }) => name);
+  return [...older, ...logs.filter(({ index }) => index <= base.index && index < lastIndex)].map(({ name }) => name);
 }

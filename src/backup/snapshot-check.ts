@@ -4,8 +4,10 @@
  */
 import { createHash } from "node:crypto";
 import { BoltError, BoltFile } from "../storage/bolt/index.js";
+import { ancestryPageBytes, decodeAncestry, unknownAncestry, type Ancestry } from "./ancestry.js";
 import type { StoredSnapshot } from "./catalog.js";
 import { FileEnds, NotRetainedError } from "./file-ends.js";
+import { ForkError } from "./forks.js";
 import type { Head } from "./head.js";
 import { Lineage } from "./lineage.js";
 import { positionOf, revisionOf } from "./snapshot-content.js";
@@ -23,12 +25,13 @@ interface HistoryMetadata {
 
 /**
  * Passes a snapshot's chunks through. Throws CorruptFileError after the last one if the file is corrupt or is not the
- * expected snapshot.
+ * expected snapshot. Otherwise it calls `onChecked`.
  */
 export async function* checkedChunks(
   { head }: HistoryMetadata,
   snapshot: StoredSnapshot,
   chunks: AsyncIterable<Uint8Array>,
+  onChecked: (ancestry: Ancestry) => void,
 ): AsyncGenerator<Uint8Array, void> {
   const corrupt = (problem: string): Error => new CorruptFileError(`${snapshot.name} is corrupt: ${problem}`);
   const hash = createHash("sha256");
@@ -44,20 +47,36 @@ export async function* checkedChunks(
   }
   const digest = hash.digest();
   if (!digest.equals(tail)) throw corrupt("its SHA-256 does not match");
-  const problem = contentMismatch(ends, snapshot, new Lineage(head?.segments).termAt(snapshot.index));
+  const lineage = new Lineage(head?.segments);
+  const problem = contentMismatch(ends, snapshot, lineage.termAt(snapshot.index));
   if (problem !== null) throw corrupt(problem);
   const recorded = head?.digests?.find(({ index, timeMs }) => index === snapshot.index && timeMs === snapshot.timeMs);
   if (recorded !== undefined && recorded.sha256 !== digest.toString("hex"))
     throw corrupt("it is not the file that the leader stored");
+  const ancestry = ancestryOf(ends);
+  if (lineage.contradicts(new Lineage(ancestry.segments)))
+    throw new ForkError(`${snapshot.name} belongs to another history`);
+  onChecked(ancestry);
 }
 
-/** Reads a snapshot to its end. Throws CorruptFileError. */
+function ancestryOf(ends: FileEnds): Ancestry {
+  const { highWater, pageBytes } = new BoltFile(ends).meta;
+  const at = ends.size - ancestryPageBytes;
+  if (at < highWater * pageBytes) return unknownAncestry;
+  const page = new Uint8Array(ancestryPageBytes);
+  ends.read(at, page);
+  return decodeAncestry(page);
+}
+
+/** Reads a snapshot to its end, and returns its ancestry. Throws CorruptFileError. */
 export async function checkSnapshot(
   history: HistoryMetadata,
   snapshot: StoredSnapshot,
   chunks: AsyncIterable<Uint8Array>,
-): Promise<void> {
-  for await (const _ of checkedChunks(history, snapshot, chunks));
+): Promise<Ancestry> {
+  let ancestry = unknownAncestry;
+  for await (const _ of checkedChunks(history, snapshot, chunks, (found) => (ancestry = found)));
+  return ancestry;
 }
 
 /** Returns how the database differs from the expected one, or null. `term` is null if it is unknown. */

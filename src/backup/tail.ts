@@ -69,7 +69,7 @@ async function extendedTo(
  */
 async function intactBatches(store: BackupStore, log: StoredLog): Promise<TimedBatch[]> {
   try {
-    return decodeLog(log, await readWhole(store, log.name));
+    return decodeLog(log, await readWhole(store, log.name)).batches;
   } catch (error) {
     if (error instanceof CorruptFileError) return [];
     throw error;

@@ -1,7 +1,7 @@
 /** Checks every file of a history without restoring it. It may run while a leader is writing that history. */
 import type { BackupStore } from "./backup-store.js";
 import { gapsOf, headName, isHeadLost, isWithin, type History, type StoredSnapshot } from "./catalog.js";
-import { describeFork, ForkError, type DecodedLog } from "./forks.js";
+import { decodedFile, describeFork, ForkError, type DecodedFile } from "./forks.js";
 import { readHistories } from "./read-histories.js";
 import { checkBelongsTo, readLog } from "./restore.js";
 import { checkSnapshot } from "./snapshot-check.js";
@@ -29,25 +29,32 @@ const roundsMax = 5;
 export async function verifyHistory(store: BackupStore, first: History): Promise<Verification> {
   /** Error by file name; null for an intact file. */
   const results = new Map<string, Error | null>();
+  const snapshots: DecodedFile[] = [];
   let history = first;
   for (let round = 1; ; round++) {
-    await checkFiles(store, history, results);
+    await checkFiles(store, history, results, snapshots);
     const failed = filesOf(history).filter(({ name }) => results.get(name) !== null);
     if (failed.length === 0 || round === roundsMax) break;
     const current = (await readHistories(store)).find(({ directories }) => directories.includes(first.id));
     const listed = new Set(current === undefined ? [] : filesOf(current).map(({ name }) => name));
     if (current === undefined || failed.every(({ name }) => listed.has(name))) break;
     history = current;
-    // A new file must be compared with those that it overlaps.
+    // A new file must be compared with those that it overlaps or continues.
     const firstNew = history.logs.find(({ name }) => !results.has(name))?.firstIndex ?? Infinity;
-    for (const { name, index } of history.logs) if (index >= firstNew) results.delete(name);
+    for (const { name, index } of history.logs) if (index >= firstNew - 1) results.delete(name);
   }
   return report(history, results);
 }
 
 const filesOf = ({ snapshots, logs }: History): StoredSnapshot[] => [...snapshots, ...logs];
 
-async function checkFiles(store: BackupStore, history: History, results: Map<string, Error | null>): Promise<void> {
+/** Checks the files that have no result yet. Adds the intact snapshots to `snapshots`. */
+async function checkFiles(
+  store: BackupStore,
+  history: History,
+  results: Map<string, Error | null>,
+  snapshots: DecodedFile[],
+): Promise<void> {
   const check = async (name: string, read: () => Promise<unknown>): Promise<void> => {
     if (results.has(name)) return;
     results.set(
@@ -58,17 +65,21 @@ async function checkFiles(store: BackupStore, history: History, results: Map<str
       ),
     );
   };
-  for (const snapshot of history.snapshots)
-    await check(snapshot.name, () => checkSnapshot(history, snapshot, store.read(snapshot.name)));
-  let overlapping: DecodedLog[] = [];
+  for (const snapshot of history.snapshots) {
+    await check(snapshot.name, async () => {
+      snapshots.push(decodedFile(snapshot, await checkSnapshot(history, snapshot, store.read(snapshot.name))));
+    });
+  }
+  let adjacent: DecodedFile[] = [];
   for (const log of history.logs) {
-    overlapping = overlapping.filter((earlier) => earlier.log.index >= log.firstIndex);
+    adjacent = adjacent.filter(({ index }) => index >= log.firstIndex - 1);
     await check(log.name, async () => {
       const file = await readLog(store, log);
       checkBelongsTo(history, file);
-      const fork = describeFork(file, overlapping);
+      const bases = snapshots.filter(({ index }) => index >= log.firstIndex - 1 && index <= log.index);
+      const fork = describeFork(file, [...adjacent, ...bases]);
       if (fork !== null) throw new ForkError(fork);
-      overlapping.push(file);
+      adjacent.push(file);
     });
   }
 }
@@ -81,7 +92,7 @@ function report(history: History, results: ReadonlyMap<string, Error | null>): V
     if (message === undefined) return [];
     return message.includes(name) ? message : `${name}: ${message}`;
   });
-  const isForked = logs.some(({ name }) => results.get(name) instanceof ForkError);
+  const isForked = filesOf(history).some(({ name }) => results.get(name) instanceof ForkError);
   const warnings: string[] = [];
   if (isHeadCorrupt) errors.push(`${headName(id)} is corrupt`);
   else if (isHeadLost(history)) errors.push(`${headName(id)} is missing, so the newest files may be missing too`);

@@ -4,17 +4,21 @@
  */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
-import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { dirname, join } from "node:path";
+import { after, before } from "node:test";
 import {
   base64,
   callOn,
+  extendedTest,
   GrpcClient,
   Member,
   ourBinDir,
   packageRoot,
+  previousRelease,
+  previousServer,
   Prng,
   temporaryDir,
+  test,
   until,
   type JsonObject,
   type TemporaryDir,
@@ -216,6 +220,21 @@ test("restores the exact state at each revision and time", { skip }, async () =>
     /cannot restore revision 1000000: the backup covers revisions \d+ \(.*Z\) to \d+ /,
   );
 });
+
+for (const commit of process.env["LONG"] === "1" ? [previousRelease, "33da3377", "5cfd5772"] : [previousRelease]) {
+  extendedTest(`etcdutl of commit ${commit} restores this version's backup`, { skip }, async (t) => {
+    const previous = await previousServer(commit);
+    if (previous === null) return t.skip(`this clone lacks commit ${commit}`);
+    const { revision, hash } = restorePoints.at(-1)!;
+    const etcdutl = join(dirname(previous), "etcdutl");
+    await runCommand(
+      `${etcdutl} snapshot restore /mnt/backup/etcd --to-revision ${revision} --data-dir /var/lib/${commit}`,
+    );
+    const output = JSON.parse(await runCommand(`${etcdutl} hashkv /var/lib/${commit} -w json`)) as JsonObject;
+    assert.deepEqual([output["hash"], output["hashRevision"]], [hash, revision]);
+    await runCommand(`${etcdutl} snapshot restore /mnt/backup/etcd --data-dir /var/lib/${commit}-newest`);
+  });
+}
 
 test("a killed member resumes its backup, and a graceful shutdown backs up the last writes", { skip }, async () => {
   await member.kill();

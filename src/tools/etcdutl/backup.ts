@@ -112,8 +112,8 @@ const verifyRemedy =
   "Delete the corrupt files, or replace them from a copy. Within a minute, a running leader records what is missing and " +
   "takes a new snapshot if one is needed; then verify again. If the cluster is lost, restore a listed range with --to-revision.";
 const forkRemedy =
-  "Stop the unwanted copy of the cluster, and give the cluster an empty location. Do not delete only the files named above: " +
-  "the copy may have stored others, including snapshots, which a restore could then no longer recognize.";
+  "Stop the unwanted copy of the cluster, and give the cluster an empty location. " +
+  "Do not delete the files named above: they may belong to either copy.";
 
 /** A state that has been rebuilt from a backup. */
 interface BuiltState extends Point {
