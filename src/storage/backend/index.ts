@@ -85,4 +85,4 @@ export {
   type VolumeShares,
   type VolumeSpace,
 } from "./volume.js";
-export { recordOverheadBytes, reusableBytesFor, storedBytesOf } from "./sizes.js";
+export { recordOverheadBytes, reusableBytesFor, storedBytesOf, TreeSizeEstimate } from "./sizes.js";

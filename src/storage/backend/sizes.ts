@@ -12,6 +12,8 @@ export const recordOverheadBytes = 16 + 17;
 const pageBytes = 4096;
 /** Upper estimate of what LMDB adds to an entry: its headers and our checksum. */
 const nodeOverheadBytes = 32;
+/** Upper estimate of a node that refers to a child page or to the pages of a large value. */
+const pointerNodeBytes = 64;
 /** Upper estimate of the bytes by which a stored record exceeds the request that wrote it. */
 const requestOverheadBytes = 128;
 
@@ -51,11 +53,33 @@ export function sizesOf(usage: FileUsage, paddingBytesPeak: number): BackendSize
   return { total, inUse, inUseOnDisk: usage.usedBytes, packed: packedBytesOf(usage) };
 }
 
-/** Returns an upper estimate of the space that an entry of `bytes` takes in a newly built file. */
+/** Returns an upper estimate of the space that an entry of `bytes` takes among others of the same size. */
 export function storedBytesOf(bytes: number): number {
   const nodeBytes = bytes + nodeOverheadBytes;
   if (nodeBytes <= pageBytes / 2) return pageBytes / Math.floor(pageBytes / nodeBytes) + nodeOverheadBytes / 4;
-  return Math.ceil(nodeBytes / pageBytes) * pageBytes + 2 * nodeOverheadBytes;
+  return Math.ceil(nodeBytes / pageBytes) * pageBytes + pointerNodeBytes;
+}
+
+/**
+ * Computes an upper estimate of the size of a newly built tree. It follows the order of the entries, because one that does
+ * not fit into a leaf page leaves the rest of that page empty.
+ */
+export class TreeSizeEstimate {
+  bytes = 0;
+  #leafFreeBytes = 0;
+
+  add(entryBytes: number): void {
+    let nodeBytes = entryBytes + nodeOverheadBytes;
+    if (nodeBytes > pageBytes / 2) {
+      this.bytes += Math.ceil(nodeBytes / pageBytes) * pageBytes;
+      nodeBytes = pointerNodeBytes;
+    }
+    if (nodeBytes > this.#leafFreeBytes) {
+      this.bytes += pageBytes + pointerNodeBytes;
+      this.#leafFreeBytes = pageBytes;
+    }
+    this.#leafFreeBytes -= nodeBytes;
+  }
 }
 
 /** Returns how much of the free pages can be used by requests of at most `requestBytes` each. */

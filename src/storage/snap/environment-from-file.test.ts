@@ -83,6 +83,24 @@ test("checking and copying a file leave it closed", async (t) => {
   assert.equal(isOpen(path), false, "after the copy");
 });
 
+for (const lengths of [[1950, 1950, 250], [1300, 1500, 1500], [1980], [2002], [4050], [4080, 10]]) {
+  test(`the estimate covers a database whose records repeat the lengths ${lengths.join(", ")}`, async (t) => {
+    const dir = temporaryDirOf(t);
+    const source = open(join(dir, "source"));
+    for (let main = 2; main < records; main++) put(source, main, lengths[main % lengths.length]!);
+    await source.flush();
+    const from = BoltFile.open(await writeSnapshotOf(join(dir, "source")));
+    await source.close();
+    const { into } = await copyFile({ from, dbPath: join(dir, "copy"), quotaBytes: 0 });
+    const estimate = environmentBytesOf(from, 0);
+    from.close();
+    await into.flush();
+    into.close();
+    const { size } = statSync(join(dir, "copy"));
+    assert.ok(size <= estimate, `${size} bytes were estimated as ${estimate}`);
+  });
+}
+
 test("LMDB can keep writing to a copied environment, with records of any length", async (t) => {
   const dir = temporaryDirOf(t);
   const prng = new SeededPrng(seed);

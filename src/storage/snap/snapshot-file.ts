@@ -16,7 +16,7 @@ import {
   keyBytesMaxOf,
   metaKey,
   smallBuckets,
-  storedBytesOf,
+  TreeSizeEstimate,
   volumeShares,
   type SmallBucket,
 } from "../backend/index.js";
@@ -70,17 +70,20 @@ export function checkSnapshotFile(path: string, position: SnapshotPosition, free
   }
 }
 
+/** Two entries that share a bbolt page can each need a page in LMDB, and a node that refers to it. */
+const growthMax = 2.05;
+
 /**
  * Returns an upper estimate of the size of the database that is built from a file. The database omits the file's free
  * pages, but can be twice as large because of padding. All entries are read, unless `freeBytes` is enough in any case.
  */
 export function environmentBytesOf(file: BoltFile, freeBytes: number): number {
-  const bytesMax = 2 * file.meta.highWater * file.meta.pageBytes;
+  const bytesMax = Math.ceil(growthMax * file.meta.highWater * file.meta.pageBytes);
   if (freeBytes >= bytesMax + volumeShares(Infinity).headroomBytes) return bytesMax;
-  let bytes = 0;
+  const estimate = new TreeSizeEstimate();
   for (const bucket of buckets)
-    for (const { key, value } of entriesOf(file, bucket)) bytes += storedBytesOf(key.length + value.length);
-  return Math.min(bytesMax, Math.ceil(bytes));
+    for (const { key, value } of entriesOf(file, bucket)) estimate.add(key.length + value.length);
+  return Math.min(bytesMax, estimate.bytes);
 }
 
 /** Reads the position and the stored ConfState from a bbolt file's `meta` bucket. */
