@@ -722,7 +722,7 @@ test("a peer replaces a member on request, or returns the original error", async
   const { peerURLs } = requester.member;
   const replace = (): Promise<PeerRpcResponse<"replaceMember">> =>
     new Promise((resolve) =>
-      requester.network.sendRequest(a.member, { topic: "replaceMember", peerURLs, keepsLearner: true }, resolve),
+      requester.network.sendRequest(a.member, { topic: "replaceMember", peerURLs, keepsUnstarted: true }, resolve),
     );
   a.responses.replaceMember = { error: new ErrUnhealthy() };
   const rejected = await replace();
@@ -733,7 +733,7 @@ test("a peer replaces a member on request, or returns the original error", async
     replaceMember: { value: 0xfedc_ba98_7654_3210n },
   };
   assert.deepEqual(await replace(), { value: 0xfedc_ba98_7654_3210n });
-  assert.deepEqual(a.requests.at(-1), { topic: "replaceMember", peerURLs, keepsLearner: true });
+  assert.deepEqual(a.requests.at(-1), { topic: "replaceMember", peerURLs, keepsUnstarted: true });
   assert.equal(await replace(), null, "after a completed replacement, only a listed member may request another");
 });
 

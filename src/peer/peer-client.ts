@@ -47,8 +47,8 @@ export const advertisesReplacement = (headers: IncomingHttpHeaders): boolean => 
 export const advertisesConditions = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-conditions"] === "1";
 /** The header that carries `ifReady` in a request for a promotion. */
 export const ifReadyHeader = "x-etcd-ts-if-ready";
-/** Carries `keepsLearner` of a request to /members/replace. */
-export const keepsLearnerHeader = "x-etcd-ts-keep-learner";
+/** Carries `keepsUnstarted` of a request to /members/replace. */
+export const keepsUnstartedHeader = "x-etcd-ts-keep-learner";
 /** The header that asks a peer to pass a lease request on to the member with this ID. */
 export const relayToHeader = "x-etcd-ts-relay-to";
 

@@ -25,7 +25,7 @@ import {
   idOf,
   idsOf,
   ifReadyHeader,
-  keepsLearnerHeader,
+  keepsUnstartedHeader,
   pathOf,
   advertisesTenants,
   wholeBody,
@@ -213,8 +213,8 @@ async function replaceMember(
   if (!Array.isArray(peerURLs) || !peerURLs.every((url) => typeof url === "string"))
     return errorResponse(400, "error unmarshalling request");
   if (!(await callers.mayReplace(member, request, peerURLs))) return unconfirmedCaller(callers, request);
-  const keepsLearner = keepsLearnerHeader in request.headers;
-  const result = await callHandler(member, { topic: "replaceMember", peerURLs, keepsLearner });
+  const keepsUnstarted = keepsUnstartedHeader in request.headers;
+  const result = await callHandler(member, { topic: "replaceMember", peerURLs, keepsUnstarted });
   if (result === null) return internalError;
   if ("error" in result) return errorResponse(412, result.error.message);
   callers.replaced(peerURLs);

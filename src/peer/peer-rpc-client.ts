@@ -25,7 +25,7 @@ import {
   idOf,
   idsOf,
   ifReadyHeader,
-  keepsLearnerHeader,
+  keepsUnstartedHeader,
   PeerUrls,
   wholeBody,
   type PeerRequest,
@@ -161,10 +161,10 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     },
   },
   replaceMember: {
-    request: ({ peerURLs, keepsLearner }) => ({
+    request: ({ peerURLs, keepsUnstarted }) => ({
       method: "POST",
       path: "/members/replace",
-      headers: { ...(keepsLearner && { [keepsLearnerHeader]: "1" }) },
+      headers: { ...(keepsUnstarted && { [keepsUnstartedHeader]: "1" }) },
       body: JSON.stringify(peerURLs),
     }),
     read: ({ status, text }) => {

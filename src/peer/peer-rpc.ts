@@ -123,10 +123,10 @@ interface Topics {
   };
   /**
    * POST /members/replace, an etcd-ts extension. Reports that the member with these URLs has lost its data, and returns
-   * the ID of the learner that replaces it. With `keepsLearner`, it does not replace a learner that has never started.
+   * the ID of the learner that replaces it. With `keepsUnstarted`, it does not replace a member that has never started.
    */
   replaceMember: {
-    readonly request: { readonly peerURLs: readonly string[]; readonly keepsLearner?: boolean };
+    readonly request: { readonly peerURLs: readonly string[]; readonly keepsUnstarted?: boolean };
     readonly response: bigint;
   };
   /** GET /members/maintenance, an etcd-ts extension. Returns null if the peer does not have this route (404). */

@@ -326,11 +326,13 @@ test("removes its learner again if another replacement was committed first", () 
   assert.match(harness.results.join(), /a member is being replaced/);
 });
 
-test("a rejoin does not remove an unstarted learner whose ID the caller may use", () => {
-  const learner = { ...member(3n), name: "", clientURLs: [], isLearner: true };
-  const harness = withPeers([member(1n), member(2n), learner], 2n);
-  harness.replacements.rejoin({ peerURLs: learner.peerURLs, keepsLearner: true }, harness.recordResult);
-  assert.deepEqual([harness.results, harness.proposed.length], [["unhealthy cluster"], 0]);
-  harness.replacements.rejoin({ peerURLs: learner.peerURLs }, harness.recordResult);
-  assert.equal(harness.proposed[0]?.change.nodeId, 3n);
-});
+for (const isLearner of [true, false]) {
+  test(`a rejoin does not remove an unstarted ${isLearner ? "learner" : "voter"} whose ID the caller may use`, () => {
+    const added = { ...member(3n), name: "", clientURLs: [], isLearner };
+    const harness = withPeers([member(1n), member(2n), added], 2n);
+    harness.replacements.rejoin({ peerURLs: added.peerURLs, keepsUnstarted: true }, harness.recordResult);
+    assert.deepEqual([harness.results, harness.proposed.length], [["unhealthy cluster"], 0]);
+    harness.replacements.rejoin({ peerURLs: added.peerURLs }, harness.recordResult);
+    assert.equal(harness.proposed[0]?.change.nodeId, 3n);
+  });
+}

@@ -81,13 +81,13 @@ export class Replacements {
   }
 
   /** Removes the member with these peer URLs, which has lost its data, and adds a learner in its place. */
-  rejoin({ peerURLs, keepsLearner = false }: Omit<PeerRpcRequest<"replaceMember">, "topic">, done: AddDone): void {
+  rejoin({ peerURLs, keepsUnstarted = false }: Omit<PeerRpcRequest<"replaceMember">, "topic">, done: AddDone): void {
     const { reconfiguration } = this.#options;
     const urls = parsePeerUrls(peerURLs);
     if (urls === null) return done(rejected(new ErrMemberBadUrls()), null);
     const previous = this.#memberAt(urls);
-    // An earlier request has just added this learner. On this error, the caller lists the members again and joins as it.
-    if (keepsLearner && previous?.isLearner === true && !hasStarted(previous))
+    // The caller's member list is out of date. It joins under this ID once it has a current one.
+    if (keepsUnstarted && previous !== undefined && !hasStarted(previous))
       return done(rejected(new ErrUnhealthy()), null);
     const learner =
       previous === undefined ? reconfiguration.newMember(urls, true) : this.#newSuccessor(previous.id, urls);

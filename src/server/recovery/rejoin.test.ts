@@ -5,6 +5,7 @@ import { silentLogger } from "../../platform/base/index.js";
 import { makeConfig } from "../../platform/config/index.js";
 import type { Member } from "../../state/membership/index.js";
 import { NoNetwork, type PeerNetwork } from "../../peer/index.js";
+import { clusterRpc } from "../../proto/index.js";
 import { planMember } from "../bootstrap/join.js";
 import type { JoinPorts } from "./ports.js";
 import { rejoin } from "./rejoin.js";
@@ -128,6 +129,19 @@ test("an empty member joins as the learner that its earlier request has added, i
     connect: () => ({ invoke: () => Promise.resolve(response as never), close: () => {} }),
   };
   for (const ports of [throughPeer, throughClientApi]) assert.equal((await rejoin(cluster, self, ports))?.memberId, 7n);
+});
+
+test("an empty member does not remove the voter that an operator has just added for it", async () => {
+  const cluster = { clusterId: 9n, members: listing(1n, {}) };
+  const response = { members: listing(7n, unstarted).map((each) => ({ ...each, ID: each.id })) };
+  const methods = new Set<unknown>();
+  const invoke = (method: unknown): Promise<never> => {
+    methods.add(method);
+    return Promise.resolve(response as never);
+  };
+  const ports: JoinPorts = { ...portsWith(() => cluster.members, []), connect: () => ({ invoke, close: () => {} }) };
+  await assert.rejects(rejoin(cluster, self, ports), /has just been added as 7; start it again/);
+  assert.deepEqual([...methods], [clusterRpc.MemberList]);
 });
 
 /** Starts m1 as an added member. The first response lists `first`, and all others `later`. */

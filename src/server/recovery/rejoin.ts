@@ -26,10 +26,10 @@ interface Removal {
   /** Whether this process has asked for its old ID to be removed. */
   isRequested: boolean;
   /**
-   * Whether to join as an unstarted learner that an earlier attempt has added. A member that would do so after a restart
-   * must not ask for that learner's removal, which could take effect once it has joined.
+   * Whether to join as an unstarted member that an operator or an earlier attempt has added. A process that would do so
+   * after a restart must not ask for that member's removal, which could take effect once it has joined.
    */
-  readonly keepsLearner: boolean;
+  readonly keepsUnstarted: boolean;
 }
 
 /**
@@ -44,7 +44,7 @@ export async function rejoin(cluster: ClusterMembers, self: Member, ports: JoinP
   // An initial member that starts late, or a member that was added but has never started.
   if (previous !== undefined && !hasStarted(previous) && (await isStillUnstarted(previous, members, ports.network)))
     return previous.id === self.id ? null : { founders: [], joined: peers, memberId: previous.id, clusterId };
-  return replaceSelf(cluster, self, ports, { keepsLearner: true });
+  return replaceSelf(cluster, self, ports, { keepsUnstarted: true });
 }
 
 /**
@@ -72,19 +72,19 @@ export async function replaceSelf(
   { clusterId, members }: ClusterMembers,
   self: Member,
   ports: JoinPorts,
-  { absentUrls = new Set<string>(), keepsLearner = false } = {},
+  { absentUrls = new Set<string>(), keepsUnstarted = false } = {},
 ): Promise<NewMember> {
   const { config, logger, network } = ports;
   const peers = members.filter((member) => urlsOf(member) !== urlsOf(self) && hasStarted(member));
   const previous = members.find((member) => urlsOf(member) === urlsOf(self));
   const failures: string[] = [];
-  const removal: Removal = { isRequested: false, keepsLearner };
+  const removal: Removal = { isRequested: false, keepsUnstarted };
   const voters = peers.filter(({ isLearner, peerURLs }) => !isLearner && !peerURLs.some((url) => absentUrls.has(url)));
   for (const { other, url } of voters.flatMap((each) => each.clientURLs.map((one) => ({ other: each, url: one })))) {
     const client = ports.connect({ member: other, url });
     try {
       const memberId = await retryWhileUnhealthy(ports, async () => {
-        const kept = keepsLearner ? await unstartedLearnerId(network, other, self) : null;
+        const kept = keepsUnstarted ? await unstartedLearnerId(network, other, self) : null;
         const id = kept ?? (await replaceAsMember(network, other, self, removal));
         if (id !== null) return id;
         // With authentication, the client API could not tell this.
@@ -147,9 +147,9 @@ async function replaceAsMember(
   network: PeerNetwork,
   peer: Member,
   { peerURLs }: Member,
-  { keepsLearner }: Removal,
+  { keepsUnstarted }: Removal,
 ): Promise<bigint | null> {
-  const response = await requestFromPeer(network, peer, { topic: "replaceMember", peerURLs, keepsLearner });
+  const response = await requestFromPeer(network, peer, { topic: "replaceMember", peerURLs, keepsUnstarted });
   if (response === null) return null;
   if ("error" in response) throw response.error;
   return response.value;
@@ -163,7 +163,10 @@ async function replaceAsClient(client: ApiClient, self: Member, config: Config, 
   // The peer that first listed the members may have been out of date.
   const { members } = await client.invoke(clusterRpc.MemberList, { linearizable: true });
   const previous = members.find((each) => urlsOf(each) === urlsOf(self));
-  if (removal.keepsLearner && previous?.isLearner === true && !hasStarted(previous)) return previous.ID;
+  if (removal.keepsUnstarted && previous !== undefined && !hasStarted(previous)) {
+    if (previous.isLearner) return previous.ID;
+    throw new Error(`this member has just been added as ${memberIdText(previous.ID)}; start it again`);
+  }
   // An unattended member must not undo its removal by an operator.
   if (previous === undefined && config.waitForPeers && !removal.isRequested) throw new Error(notAMember(self));
   // etcd would accept the removal, and then reject the addition.
