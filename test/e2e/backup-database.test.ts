@@ -67,5 +67,6 @@ for (const isCompacted of [false, true]) {
     await member.relaunch().ready();
     assert.equal((await member.call("Maintenance/HashKV"))["hash"], hash);
     assert.equal(((await member.call("Cluster/MemberList"))["members"] as JsonObject[]).length, 1);
+    await member.member!.kill();
   });
 }

@@ -1,5 +1,5 @@
 /** Temporary directories for tests. They are created in ETCD_TS_TEST_TMP if it is set. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,7 +9,8 @@ export interface TemporaryDir {
   readonly remove: () => Promise<void>;
 }
 
-const wholeTree = { recursive: true, force: true };
+/** The children of a killed process can still create files for a moment. */
+const wholeTree = { recursive: true, force: true, maxRetries: 5 };
 
 /** Creates a directory that the caller removes, for example after it has stopped the processes that use it. */
 export function createTemporaryDir(parent = process.env["ETCD_TS_TEST_TMP"] ?? tmpdir()): string {
@@ -20,9 +21,9 @@ export function createTemporaryDir(parent = process.env["ETCD_TS_TEST_TMP"] ?? t
  * Creates a directory, and removes it in an `after` hook: of a test, given its context, or of the current file or suite,
  * given `{ after }`. Hooks run in the order of their registration.
  */
-export function temporaryDirOf(owner: { after(hook: () => void): void }): string {
+export function temporaryDirOf(owner: { after(hook: () => Promise<void>): void }): string {
   const path = createTemporaryDir();
-  owner.after(() => rmSync(path, wholeTree));
+  owner.after(() => rm(path, wholeTree));
   return path;
 }
 

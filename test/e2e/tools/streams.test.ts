@@ -1,6 +1,7 @@
 /** Tests etcdctl's long-lived streams, directly and through the gRPC proxy, when their auth tokens expire. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
@@ -28,7 +29,12 @@ function launch(
   args: readonly string[],
 ): (pattern: RegExp) => Promise<string[]> {
   const child = spawn(programPath(name), args, { env: programEnv, stdio: ["ignore", "pipe", "pipe"] });
-  t.after(() => child.kill());
+  const closed = once(child, "close");
+  // A member writes to its data directory until it has exited.
+  t.after(async () => {
+    child.kill("SIGKILL");
+    await closed;
+  });
   let output = "";
   let hasExited = false;
   child.on("close", () => (hasExited = true));
