@@ -120,7 +120,8 @@ async function outcomeOf(
 const etcdMsMax = 15_000;
 
 async function ourOutcome(flags: readonly string[]): Promise<Outcome> {
-  const outcome = await outcomeOf(ourCommand(), flags);
+  // With this value, neither server can publish its attributes, so it never becomes ready.
+  const outcome = await outcomeOf(ourCommand(), flags, flags.includes("--max-request-bytes=0") ? etcdMsMax : hangMs);
   assert.doesNotMatch(outcome.log, /Timeout\w+Warning|unexpected error/);
   return outcome;
 }
