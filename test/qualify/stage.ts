@@ -13,7 +13,11 @@ export type Part =
     /** The name of a suite in ../suites/suites.ts that is not a list of test files. */
     | { readonly suite: string }
     | { readonly name: string; readonly command: readonly [string, ...string[]] }
-  ) & { readonly env?: NodeJS.ProcessEnv };
+  ) & {
+    readonly env?: NodeJS.ProcessEnv;
+    /** Whether it waits for the other parts that run files of the same suite. */
+    readonly isAlone?: boolean;
+  };
 
 export interface Stage {
   readonly name: string;
@@ -85,6 +89,11 @@ export function suitesOf(stage: Stage, stages: readonly Stage[], context: Contex
     const suites = suitesOfPart(part, prefixes);
     if (suites.length === 0) throw new Error(`${stage.name}: ${JSON.stringify(part)} selects nothing`);
     const env = { ...environmentOf(stage, context), ...part.env };
-    return suites.map((suite) => ({ ...suite, tier: null, env }));
+    return suites.map((suite) => ({
+      ...suite,
+      ...(part.isAlone && { name: `${suite.name} alone`, after: [suite.name] }),
+      tier: null,
+      env,
+    }));
   });
 }

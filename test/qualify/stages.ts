@@ -2,7 +2,7 @@
  * The stages of the qualification, in the order in which they run. docs/qualification.md describes them. Each gets
  * LONG=1, its own SEED and, unless it is source-only, the programs of the release. The longest parts come first.
  */
-import { cycleLength } from "../e2e/comparison/schedule.js";
+import { cycleLength, scheduleOf } from "../e2e/comparison/schedule.js";
 import { mutations } from "../simulation/mutations.js";
 import { bundledNodeVersion } from "../support/node-cache.js";
 import { releaseStage, type Part, type Stage } from "./stage.js";
@@ -24,10 +24,16 @@ const simulator = (name: string, ...args: string[]): Part => ({
 const halfOfMutants = (half: number): Part =>
   simulator("mutants", "--workers=1", "--", ...mutations.filter((_, i) => i % 2 === half).map(({ name }) => name));
 
-/** Returns half of a cycle of schedules. Those with the same first fault stay together, to compare their rates. */
-function halfOfComparison(seed: number, half: number): Part {
-  const seeds = Array.from({ length: cycleLength }, (_, i) => seed + i).filter((each) => each % 2 === half);
-  return { ...e2e("comparison/under-faults."), env: { SEEDS: seeds.join() } };
+/**
+ * Splits a cycle of schedules. Two halves run at a time, in which schedules with the same first fault stay together, to
+ * compare their rates. Restarts run alone, because a busy machine delays the start of etcd-ts more than that of etcd.
+ */
+function comparisonParts(seed: number): Part[] {
+  const seeds = Array.from({ length: cycleLength }, (_, i) => seed + i);
+  const restarts = seeds.filter((each) => scheduleOf(each).faults.some(({ kind }) => kind === "restart"));
+  const halves = [0, 1].map((half) => seeds.filter((each) => each % 2 === half && !restarts.includes(each)));
+  const partOf = (some: number[]): Part => ({ ...e2e("comparison/under-faults."), env: { SEEDS: some.join() } });
+  return [...halves.map(partOf), { ...partOf(restarts), isAlone: true }];
 }
 
 export const stages: readonly Stage[] = [
@@ -102,7 +108,7 @@ export const stages: readonly Stage[] = [
     name: "comparison",
     minutes: 34,
     needs: ["javac", "mvn"],
-    parts: (seed) => [halfOfComparison(seed, 0), halfOfComparison(seed, 1)],
+    parts: comparisonParts,
   },
   {
     name: "artifacts",
