@@ -10,6 +10,7 @@ import { closeSync, openSync, readFileSync, writeFile, writeFileSync, writeSync 
 import { Writable } from "node:stream";
 import { cgroupMemoryLimit, prestartThread, setMemoryLimit } from "../platform/base/index.js";
 import { sizePools } from "../platform/native/index.js";
+import { listenEarly } from "./early-listen.js";
 
 /**
  * Signals that a Go program ignores by default, but on which Node would exit or open its debugger port. A member uses
@@ -94,4 +95,5 @@ if (!process.argv.slice(2).some((argument) => nonServerArgument.test(argument)))
   setMemoryLimit(memoryLimitBytes);
   // Start loading the apply thread now. It is the longest part of startup that can run concurrently with the rest.
   prestartThread("apply/apply.worker.js", "apply");
+  listenEarly(process.argv.slice(2), process.env);
 }

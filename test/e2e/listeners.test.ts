@@ -1,9 +1,13 @@
 /** Tests the client listeners: wildcard addresses for IPv4 and IPv6, and Unix sockets. */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { existsSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { get, type RequestOptions } from "node:http";
-import { createServer, type Server } from "node:net";
+import { connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { after, before } from "node:test";
 import {
   freePorts,
@@ -95,6 +99,22 @@ test("a member that is waiting for a quorum reports live but not ready on --list
 test("removes its Unix sockets on shutdown", async () => {
   await member.stopCleanly();
   assert.deepEqual([existsSync(paths.clients), existsSync(paths.metrics)], [false, false]);
+});
+
+test("serves a client that connects before the member has set up its listeners", async (t) => {
+  // The member reads this pipe first.
+  const pipe = join(dir.path, "password");
+  execFileSync("mkfifo", [pipe]);
+  const flags = [`--auth-root-password-file=${pipe}`, "--bcrypt-cost=4"];
+  const starting = Member.launch(await optionsWithFixedIds(ourCommand(), join(dir.path, "early"), flags));
+  t.after(() => starting.kill());
+  const writer = await open(pipe, "w");
+  const socket = connect(starting.port, "127.0.0.1");
+  await once(socket, "connect");
+  socket.write("GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+  await writer.writeFile("password");
+  await writer.close();
+  assert.match(await text(socket), /"etcdserver"/);
 });
 
 testWithBoth("--socket-reuse-port shares the client, peer and metrics ports", async (t, { etcd }) => {

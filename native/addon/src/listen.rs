@@ -12,3 +12,9 @@ pub fn listen_tcp(host: String, port: u16, shared: bool) -> Result<i32> {
     let listener = Listener::open(&Address::Tcp { host, port }, shared).map_err(listen_error)?;
     Ok(listener.as_fd().try_clone_to_owned()?.into_raw_fd())
 }
+
+/// Listens on an address until a listener for it is opened. Does nothing if that fails.
+#[napi]
+pub fn reserve_tcp(host: String, port: u16) {
+    Listener::reserve(host, port);
+}

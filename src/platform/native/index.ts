@@ -156,5 +156,5 @@ export {
   WalLockedError,
   walErrorOf,
 } from "./wal-errors.js";
-export { listenTcp } from "./listen.js";
+export { listenTcp, reserveTcp } from "./listen.js";
 export { resolveHost } from "./names.js";

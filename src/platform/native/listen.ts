@@ -4,7 +4,10 @@ import { addon } from "./addon.js";
 import { listenError } from "./edge.js";
 
 // The cast is safe because the addon is built from this tree or published with this version.
-const native = addon as { listenTcp(host: string, port: number, reusePort: boolean): number };
+const native = addon as {
+  listenTcp(host: string, port: number, reusePort: boolean): number;
+  reserveTcp(host: string, port: number): void;
+};
 
 /** Returns the argument for `server.listen`, which takes ownership of the socket. Throws EdgeListenError. */
 export function listenTcp({ host, port }: HostPort, reusePort = false): { readonly fd: number } {
@@ -13,4 +16,9 @@ export function listenTcp({ host, port }: HostPort, reusePort = false): { readon
   } catch (error) {
     throw listenError(error);
   }
+}
+
+/** Listens on an address, if possible. The next listener for the same host and port takes over the waiting connections. */
+export function reserveTcp({ host, port }: HostPort): void {
+  native.reserveTcp(host, port);
 }

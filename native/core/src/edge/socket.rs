@@ -7,11 +7,13 @@ use mio::event::Source;
 use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};
 use socket2::{Domain, Protocol, SockAddr, SockRef, Socket as RawSocket, TcpKeepalive, Type};
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, Shutdown, SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 const BACKLOG: i32 = 4096;
@@ -39,7 +41,20 @@ pub struct ListenError {
     pub cause: io::Error,
 }
 
+/// Returns the listeners from `Listener::reserve` that have not been taken over, by host and port.
+fn reserved() -> MutexGuard<'static, BTreeMap<(String, u16), Listener>> {
+    static RESERVED: Mutex<BTreeMap<(String, u16), Listener>> = Mutex::new(BTreeMap::new());
+    RESERVED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Listener {
+    /// Listens on an unshared address, so that connections wait for the next `open` of it. That call reports any error.
+    pub fn reserve(host: String, port: u16) {
+        if let Ok(listener) = open_tcp(&host, port, false) {
+            reserved().insert((host, port), listener);
+        }
+    }
+
     /// Opens a listener. With `shared`, other processes may listen on the same TCP address.
     pub fn open(address: &Address, shared: bool) -> Result<Listener, ListenError> {
         match address {
@@ -159,6 +174,9 @@ fn open_unix(path: &Path) -> Result<Listener, ListenError> {
 /// Listens on a TCP address as Go does. "0.0.0.0", "::" and an empty host mean all IPv4 and IPv6 addresses. A host name
 /// means its first IPv4 address, or its first address if it has no IPv4 address.
 fn open_tcp(host: &str, port: u16, shared: bool) -> io::Result<Listener> {
+    if let Some(listener) = reserved().remove(&(host.to_owned(), port)) {
+        return Ok(listener);
+    }
     let ip: Option<IpAddr> = host.parse().ok();
     if host.is_empty() || ip.is_some_and(|ip| ip.is_unspecified()) {
         let any_ipv4 = SocketAddr::from(([0u8; 4], port));
