@@ -190,6 +190,7 @@ class ClientApi implements Api {
         ),
         probes: { socketPath: this.#sockets.probes.path, httpPaths: probePaths },
         reusePort: config.socketReusePort,
+        handshakeDelayMs: startingHandshakeDelayMs,
         slowAfterMs: this.#requestLog.thresholdMs,
         ...(this.#spans !== null && { tracedPerMillion: config.distributedTracingSamplingRate }),
         samplesLoad: config.loadAccounting,
@@ -202,7 +203,6 @@ class ClientApi implements Api {
       },
       () => this.#dispatcher?.wake(),
     );
-    this.#edge.setHandshakeDelay(startingHandshakeDelayMs);
     this.#offline = new OfflineSwitch(this.#edge, logger);
     this.#auditLog = this.#isAudited ? new AuditLog(config, logger) : null;
     tls?.onChange((material) => this.#edge.setTls(listenConfig(tls.settings, material)));

@@ -22,6 +22,8 @@ export class MemberProcess implements TestMember {
   isPaused = false;
   isIsolated = false;
   readonly #logFile: string;
+  /** A member opens its client port before it has checked its settings, and its peer port afterward. */
+  readonly #awaitedPorts: readonly number[];
   #process: GuardedProcess | undefined;
 
   constructor(
@@ -35,6 +37,7 @@ export class MemberProcess implements TestMember {
     this.dataDir = join(dir, name);
     this.ports = ports;
     this.peerUrl = `http://127.0.0.1:${hasPeers ? ports.peerProxy : ports.peer}`;
+    this.#awaitedPorts = hasPeers ? [ports.client, ports.peer] : [ports.client];
     this.#logFile = join(dir, `${name}.log`);
   }
 
@@ -58,11 +61,13 @@ export class MemberProcess implements TestMember {
     this.#process = new GuardedProcess([program, ...own, ...flags], this.#logFile);
   }
 
-  /** Waits until the client port accepts connections. Rejects if the process exits or the deadline passes. */
+  /** Waits until the member accepts connections. Rejects if the process exits or the deadline passes. */
   async listening(deadline: number): Promise<void> {
-    while (!(await this.#accepts())) {
-      if (this.pid === undefined || performance.now() > deadline) throw this.startError();
-      await delay(pollMs);
+    for (const port of this.#awaitedPorts) {
+      while (!(await this.#accepts(port))) {
+        if (this.pid === undefined || performance.now() > deadline) throw this.startError();
+        await delay(pollMs);
+      }
     }
   }
 
@@ -87,9 +92,9 @@ export class MemberProcess implements TestMember {
     await this.#process?.kill();
   }
 
-  #accepts(): Promise<boolean> {
+  #accepts(port: number): Promise<boolean> {
     return new Promise((resolve) => {
-      const socket = connect(this.ports.client, "127.0.0.1");
+      const socket = connect(port, "127.0.0.1");
       socket.once("error", () => resolve(false));
       socket.once("connect", () => {
         socket.destroy();

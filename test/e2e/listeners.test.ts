@@ -109,12 +109,19 @@ test("serves a client that connects before the member has set up its listeners",
   const starting = Member.launch(await optionsWithFixedIds(ourCommand(), join(dir.path, "early"), flags));
   t.after(() => starting.kill());
   const writer = await open(pipe, "w");
+  t.after(() => writer.close());
   const socket = connect(starting.port, "127.0.0.1");
-  await once(socket, "connect");
+  const grpc = connect(starting.port, "127.0.0.1");
+  t.after(() => grpc.destroy());
+  await Promise.all([once(socket, "connect"), once(grpc, "connect")]);
+  // A completed handshake tells a gRPC client that the member is ready.
+  grpc.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+  const hadDatabaseAtHandshake = once(grpc, "data").then(() => existsSync(join(dir.path, "early/member/snap/db")));
   socket.write("GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
   await writer.writeFile("password");
   await writer.close();
   assert.match(await text(socket), /"etcdserver"/);
+  assert.ok(await hadDatabaseAtHandshake);
 });
 
 testWithBoth("--socket-reuse-port shares the client, peer and metrics ports", async (t, { etcd }) => {

@@ -76,6 +76,8 @@ pub struct EdgeSettings {
     pub keepalive: EdgeKeepalive,
     /// Unary calls that take at least this many milliseconds are reported as slow.
     pub slow_after: f64,
+    /// The initial delay of HTTP/2 handshakes, in milliseconds.
+    pub handshake_delay: f64,
     /// Number of unary calls per million to trace. A negative value disables tracing, even if a client requests it.
     pub traced_per_million: i32,
     pub samples_load: bool,
@@ -293,6 +295,7 @@ fn options(settings: EdgeSettings) -> Result<edge::Options> {
     // The cast saturates, so `Infinity` becomes `usize::MAX`.
     limits.descriptors_max = settings.descriptors_max as usize;
     limits.slow_after = microseconds(settings.slow_after);
+    limits.initial_handshake_delay = microseconds(settings.handshake_delay);
     limits.traced_per_million = u32::try_from(settings.traced_per_million).ok();
     limits.samples_load = settings.samples_load;
     limits.ping_interval_min = microseconds(settings.keepalive.min_time);

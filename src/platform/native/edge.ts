@@ -91,6 +91,8 @@ export interface EdgeOptions {
   readonly maxConcurrentStreams: number;
   /** A unary call that takes at least this long is reported by a Slow record. Default: none is reported. */
   readonly slowAfterMs?: number;
+  /** The initial value for `setHandshakeDelay`. Default: 0. */
+  readonly handshakeDelayMs?: number;
   /**
    * Number of unary calls per million to trace, in addition to those whose client requests tracing. If absent, tracing
    * is disabled.
@@ -174,6 +176,7 @@ interface EdgeSettings {
   receiveBytesMax: number;
   maxConcurrentStreams: number;
   slowAfter: number;
+  handshakeDelay: number;
   tracedPerMillion: number;
   samplesLoad: boolean;
   audit: EdgeAudit | null;
@@ -352,6 +355,7 @@ function toNativeSettings(options: EdgeOptions): EdgeSettings {
     receiveBytesMax: options.receiveBytesMax,
     maxConcurrentStreams: options.maxConcurrentStreams || 2 ** 32 - 1,
     slowAfter: options.slowAfterMs ?? Infinity,
+    handshakeDelay: options.handshakeDelayMs ?? 0,
     tracedPerMillion: options.tracedPerMillion ?? -1,
     samplesLoad: options.samplesLoad ?? false,
     audit: options.audit ?? null,

@@ -145,6 +145,7 @@ impl Edge {
             threads: Mutex::default(),
         };
         edge.set_slow_after(options.limits.slow_after);
+        edge.set_handshake_delay(options.limits.initial_handshake_delay);
         shared::set_current(edge.shared.clone());
         if let Err(error) = edge.start_threads(&options, polls, listeners) {
             edge.close(0);

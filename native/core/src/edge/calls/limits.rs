@@ -60,6 +60,8 @@ pub struct Limits {
     pub probe_timeout: u64,
     /// A unary call that takes at least this long is reported to JavaScript as slow when it completes.
     pub slow_after: u64,
+    /// Applies until `Edge::set_handshake_delay` is called, also to connections that wait when the edge starts.
+    pub initial_handshake_delay: u64,
     /// Number of unary calls per million to trace when the client makes no sampling decision. `None` disables tracing.
     pub traced_per_million: Option<u32>,
     /// Whether responses are sampled for load accounting.
@@ -100,6 +102,7 @@ impl Limits {
             probe_after: 7_200_000_000,
             probe_timeout: 20_000_000,
             slow_after: u64::MAX,
+            initial_handshake_delay: 0,
             traced_per_million: None,
             samples_load: false,
             descriptors_max: usize::MAX,
