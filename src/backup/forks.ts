@@ -4,6 +4,7 @@
  */
 import type { Ancestry } from "./ancestry.js";
 import type { StoredSnapshot } from "./catalog.js";
+import type { Head } from "./head.js";
 import { digestOf, Lineage, type EntryDigest } from "./lineage.js";
 import type { TimedBatch } from "./log-file.js";
 import { CorruptFileError } from "./store-errors.js";
@@ -28,6 +29,11 @@ export function decodedFile(
   const lineage = new Lineage(ancestry.segments);
   for (const { batch } of batches) lineage.add(batch);
   return { ...file, batches, lineage, ancestor: ancestry.entry };
+}
+
+/** Throws ForkError if the file contradicts the history's head file. */
+export function checkBelongsTo(head: Pick<Head, "segments"> | null, { name, lineage }: DecodedFile): void {
+  if (lineage.contradicts(new Lineage(head?.segments))) throw new ForkError(`${name} belongs to another history`);
 }
 
 /** Returns an error message if `file` and one of `others` come from different Raft logs; otherwise null. */

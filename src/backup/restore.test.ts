@@ -197,7 +197,8 @@ async function sharedWithClone(run: (each: ModelCluster, isClone: boolean) => Pr
   return cluster;
 }
 
-const twoCopies = /differ (at entry \d+|in earlier entries): two copies of the cluster have written to this backup/;
+const twoCopies = /differ at entry \d+: two copies of the cluster have written to this backup/;
+const anyFork = /differ (at entry \d+|in earlier entries): two copies of the cluster have written to this backup/;
 
 test("verification names the file of a clone, without which the cluster can be restored", async () => {
   const cluster = await sharedWithClone((each, isClone) => write(each, isClone ? 1 : 2));
@@ -289,7 +290,7 @@ for (const [condition, diverge] of Object.entries(divergences)) {
         restored.add((await restore(store, { revision: 17 })).state.hash);
       } catch (error) {
         assert.ok(error instanceof BackupError);
-        if (twoCopies.test(error.message)) assert.match(await errorsOf(store), twoCopies);
+        if (anyFork.test(error.message)) assert.match(await errorsOf(store), anyFork);
       }
     }
     assert.deepEqual(restored, new Set(copies.map(({ last }) => last.hash)));

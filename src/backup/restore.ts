@@ -19,9 +19,8 @@ import {
   type StoredSnapshot,
 } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
-import { decodedFile, describeFork, ForkError, type DecodedFile } from "./forks.js";
+import { checkBelongsTo, decodedFile, describeFork, type DecodedFile } from "./forks.js";
 import type { ClockStep, Point } from "./head.js";
-import { Lineage } from "./lineage.js";
 import { decodeLog } from "./log-file.js";
 import { checkedChunks } from "./snapshot-check.js";
 import { readTail } from "./tail.js";
@@ -189,11 +188,6 @@ export async function readLog(store: BackupStore, log: StoredLog): Promise<Decod
   return decodedFile(log, ancestry, batches);
 }
 
-/** Throws ForkError if the file contradicts the history's head file. */
-export function checkBelongsTo({ head }: History, { name, lineage }: DecodedFile): void {
-  if (lineage.contradicts(new Lineage(head?.segments))) throw new ForkError(`${name} belongs to another history`);
-}
-
 /**
  * Finds log files that continue from an index. Where files overlap, an intact one replaces a corrupt one.
  *
@@ -231,7 +225,7 @@ class LogReader {
     }
     const next = this.#files.find(({ index }) => index > last);
     if (next === undefined) throw await this.#failure(reason);
-    for (const file of this.#files) checkBelongsTo(history, file);
+    for (const file of this.#files) checkBelongsTo(history.head, file);
     return next;
   }
 

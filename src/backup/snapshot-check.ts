@@ -7,7 +7,7 @@ import { BoltError, BoltFile } from "../storage/bolt/index.js";
 import { ancestryPageBytes, decodeAncestry, unknownAncestry, type Ancestry } from "./ancestry.js";
 import type { StoredSnapshot } from "./catalog.js";
 import { FileEnds, NotRetainedError } from "./file-ends.js";
-import { ForkError } from "./forks.js";
+import { checkBelongsTo, decodedFile } from "./forks.js";
 import type { Head } from "./head.js";
 import { Lineage } from "./lineage.js";
 import { positionOf, revisionOf } from "./snapshot-content.js";
@@ -47,15 +47,13 @@ export async function* checkedChunks(
   }
   const digest = hash.digest();
   if (!digest.equals(tail)) throw corrupt("its SHA-256 does not match");
-  const lineage = new Lineage(head?.segments);
-  const problem = contentMismatch(ends, snapshot, lineage.termAt(snapshot.index));
+  const problem = contentMismatch(ends, snapshot, new Lineage(head?.segments).termAt(snapshot.index));
   if (problem !== null) throw corrupt(problem);
   const recorded = head?.digests?.find(({ index, timeMs }) => index === snapshot.index && timeMs === snapshot.timeMs);
   if (recorded !== undefined && recorded.sha256 !== digest.toString("hex"))
     throw corrupt("it is not the file that the leader stored");
   const ancestry = ancestryOf(ends);
-  if (lineage.contradicts(new Lineage(ancestry.segments)))
-    throw new ForkError(`${snapshot.name} belongs to another history`);
+  checkBelongsTo(head, decodedFile(snapshot, ancestry));
   onChecked(ancestry);
 }
 

@@ -1,9 +1,9 @@
 /** Checks every file of a history without restoring it. It may run while a leader is writing that history. */
 import type { BackupStore } from "./backup-store.js";
 import { gapsOf, headName, isHeadLost, isWithin, type History, type StoredSnapshot } from "./catalog.js";
-import { decodedFile, describeFork, ForkError, type DecodedFile } from "./forks.js";
+import { checkBelongsTo, decodedFile, describeFork, ForkError, type DecodedFile } from "./forks.js";
 import { readHistories } from "./read-histories.js";
-import { checkBelongsTo, readLog } from "./restore.js";
+import { readLog } from "./restore.js";
 import { checkSnapshot } from "./snapshot-check.js";
 
 interface Verification {
@@ -75,7 +75,7 @@ async function checkFiles(
     adjacent = adjacent.filter(({ index }) => index >= log.firstIndex - 1);
     await check(log.name, async () => {
       const file = await readLog(store, log);
-      checkBelongsTo(history, file);
+      checkBelongsTo(history.head, file);
       const bases = snapshots.filter(({ index }) => index >= log.firstIndex - 1 && index <= log.index);
       const fork = describeFork(file, [...adjacent, ...bases]);
       if (fork !== null) throw new ForkError(fork);
