@@ -223,6 +223,19 @@ describe("members on real sockets", () => {
     assert.deepEqual(ofKind("snapshot", b.received.all), []);
   });
 
+  test("accepts a stream that a peer requested while the member was starting", async (t) => {
+    const a = await start(1n);
+    const b = await startLost(2n, a);
+    const headers = { ...etcdHeaders, "X-Raft-To": "2", Expect: "100-continue" };
+    const stream = request({ host, port: b.port, path: "/raft/stream/message/1", headers, agent: false }).end();
+    t.after(() => void stream.destroy());
+    await once(stream, "continue");
+    b.network.attach(b);
+    b.network.setMembers([a.member]);
+    const [response] = (await once(stream, "response")) as [IncomingMessage];
+    assert.equal(response.statusCode, 200);
+  });
+
   test("delivers messages once and in order, even many in one turn", async () => {
     const [a, b] = await pair();
     await connected(a, b);

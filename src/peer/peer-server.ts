@@ -151,7 +151,8 @@ export class PeerServer {
   attach(member: PeerHandler): void {
     this.#member = member;
     this.#founder = null;
-    for (const handle of this.#waiting) handle();
+    // The member sets its peers next. Until then, their streams would be rejected.
+    for (const handle of this.#waiting) queueMicrotask(handle);
     this.#waiting.clear();
   }
 
