@@ -55,10 +55,24 @@ const typeOf = (name: string): protobuf.Type => {
   return type;
 };
 
+const longValueLength = 4096;
+
+/**
+ * Converts the message's own long fields from base64 to bytes. protobufjs does that in JavaScript, which blocks the event
+ * loop, and with it the peer traffic that a test forwards.
+ */
+const withLongValuesDecoded = ({ fields }: protobuf.Type, plain: JsonObject): object =>
+  Object.fromEntries(
+    Object.entries(plain).map(([name, value]) => {
+      const isLong = fields[name]?.type === "bytes" && typeof value === "string" && value.length > longValueLength;
+      return [name, isLong ? Buffer.from(value, "base64") : value];
+    }),
+  );
+
 /** Encodes a message given in plain form. Enums may also be given by name. */
 export const encodeMessage = (name: string, plain: JsonObject): Buffer => {
   const type = typeOf(name);
-  return Buffer.from(type.encode(type.fromObject(plain)).finish());
+  return Buffer.from(type.encode(type.fromObject(withLongValuesDecoded(type, plain))).finish());
 };
 
 /** A decoded message, and whether its encoding was canonical. */
