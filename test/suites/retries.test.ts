@@ -32,3 +32,12 @@ test("a Go test is not retryable after a wrong result or a crash, even if a call
   ])
     assert.equal(isGoTestRetryable(output), false, output);
 });
+
+test("a Go test that deletes a stopping member's directory is retryable, unless it has another failure", () => {
+  const cleanup = "    testing.go:1464: TempDir RemoveAll cleanup: unlinkat /t/001/member: directory not empty\n";
+  const failure = "    kv_test.go:9: expected 2 keys, got 1\n";
+  const outputs = [cleanup, failure + cleanup, cleanup + failure].map(
+    (messages) => `=== RUN   TestEtcdUnixPeers\n${messages}--- FAIL: TestEtcdUnixPeers (1.51s)\n`,
+  );
+  assert.deepEqual(outputs.map(isGoTestRetryable), [true, false, false]);
+});

@@ -28,6 +28,11 @@ const crash = /\bpanic: |fatal error: |"level": ?"(fatal|panic)"|signal: (segmen
 const wrongResult = /^\s+Error: +\t(?!Received unexpected error|Condition never satisfied)|-want.*\+got/m;
 /** The messages of time limits that the tests of etcd and Kubernetes set, besides those of `timeLimit`. */
 const goTimeLimit = /Condition never satisfied|over allowed threshold|took too long|time out after/;
+/**
+ * The whole output of a test that passed its checks, but deleted the data directory of a member that was still shutting
+ * down. Some of etcd's tests send SIGTERM without waiting, and a member that stops replaces its history file.
+ */
+const earlyCleanup = /^(=== .*\n)+ +testing\.go:\d+: TempDir RemoveAll cleanup: .*: directory not empty\n\s*--- /;
 
 /** Returns a Go test's output without the log output of its clients and servers. */
 export const messagesOfGoTest = (output: string): string => output.replace(/^.*(logger\.go:\d+:|\(\d+\): ).*\n/gm, "");
@@ -37,5 +42,5 @@ export function isGoTestRetryable(output: string): boolean {
   const messages = messagesOfGoTest(output);
   if (wrongResult.test(messages)) return false;
   if (output.split("\n").some((line) => crash.test(line) && !portTaken.test(line))) return false;
-  return portTaken.test(output) || timeLimit.test(messages) || goTimeLimit.test(messages);
+  return portTaken.test(output) || [timeLimit, goTimeLimit, earlyCleanup].some((reason) => reason.test(messages));
 }
