@@ -9,7 +9,12 @@ import { Lineage, newestSegments, type EntryDigest, type Segment } from "./linea
 export interface Ancestry {
   /** The end of their summary. */
   readonly segments: readonly Segment[];
-  /** One of the last entries. It identifies the log even if the summary lacks the first request of its term. */
+  /**
+   * The last request among them that the writer knew. It identifies the Raft log even if the summary lacks the first
+   * request of its term. After a gap, later requests may exist.
+   */
+  readonly request?: EntryDigest | null;
+  /** The last entry of a snapshot, of any kind, if the writer knew it. */
   readonly entry: EntryDigest | null;
 }
 
@@ -20,9 +25,25 @@ export const ancestryPageBytes = 4096;
 
 const segmentsMax = 4;
 
-/** Returns the ancestry of the state after entry `index`, given the summary of the member's whole log. */
-export function ancestryAt(index: number, lineage: readonly Segment[], entry: EntryDigest | null): Ancestry {
-  return { segments: newestSegments(new Lineage(lineage).upTo(index).segments, segmentsMax), entry };
+/**
+ * Returns the ancestry of the state after entry `index`, given the summary of the member's whole log and any requests
+ * that are known to be in that log.
+ */
+export function ancestryAt(
+  index: number,
+  lineage: readonly Segment[],
+  requests: readonly (EntryDigest | null)[],
+): Ancestry {
+  const segments = newestSegments(new Lineage(lineage).upTo(index).segments, segmentsMax);
+  return { segments, request: lastUpTo(index, requests), entry: null };
+}
+
+/** Returns the newest of the entries at or before `index`, or null. */
+export function lastUpTo(index: number, entries: readonly (EntryDigest | null)[]): EntryDigest | null {
+  let last: EntryDigest | null = null;
+  for (const entry of entries)
+    if (entry !== null && entry.index <= index && entry.index > (last?.index ?? 0)) last = entry;
+  return last;
 }
 
 export function encodeAncestryPage(ancestry: Ancestry): Uint8Array {

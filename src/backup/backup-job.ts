@@ -21,8 +21,9 @@ import {
 import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
 import { HistoryHead } from "./history-head.js";
+import { lastRequestIn, type EntryDigest } from "./lineage.js";
 import { encodeAncestryBatch, readBatches, type EntriesPart } from "./log-file.js";
-import { bufferedEntry, OwnershipCheck, type MemberLog, type Ownership } from "./ownership.js";
+import { bufferedEntry, bufferedRequest, OwnershipCheck, type MemberLog, type Ownership } from "./ownership.js";
 import { expiredFiles, SnapshotAges } from "./retention.js";
 import { checkSnapshot } from "./snapshot-check.js";
 import { CorruptFileError } from "./store-errors.js";
@@ -175,6 +176,8 @@ export class BackupJob {
   #isSnapshotLost = false;
   #isSnapshotChecked = false;
   #snapshotTask: Promise<void> | null = null;
+  /** The index of the snapshot that was started last, and the last request up to it that is known to be stored. */
+  #snapshotEnd: { readonly index: number; request: EntryDigest | null } = { index: 0, request: null };
   #snapshotRetry = { atMs: -Infinity, delayMs: snapshotRetryMs.min };
   /** Set while the snapshot task waits for a poll that stores all pending entries. */
   #flushWaiter: { readonly resolve: () => void; readonly reject: (error: unknown) => void } | null = null;
@@ -405,16 +408,21 @@ export class BackupJob {
     this.#isSealed = true;
     const isThrottled = monotonicMs() - this.#pendingSinceMs >= unthrottledBelowMs;
     await head.takeOver(source);
-    const ancestry = ancestryAt(firstIndex - 1, await source.lineage(), head.lastRequest);
+    const ancestry = ancestryAt(firstIndex - 1, await source.lineage(), await this.#requestsNear(firstIndex - 1));
     const name = await this.#writeLog(id, parts, ancestry, isThrottled);
     if (firstIndex > head.endIndex + 1) this.#snapshotIndexMin = firstIndex - 1;
     if (firstIndex - 1 !== this.#recent.at(-1)?.parts.at(-1)!.index) this.#recent = [];
     this.#recent.push({ name, parts, ancestry });
-    head.addLog(
-      parts.flatMap(({ bytes }) => [...readBatches(name, bytes)]),
-      parts.at(-1)!,
-    );
+    const batches = parts.flatMap(({ bytes }) => [...readBatches(name, bytes)]);
+    head.addLog(batches, parts.at(-1)!);
+    this.#snapshotEnd.request = lastRequestIn(batches, this.#snapshotEnd.index) ?? this.#snapshotEnd.request;
     this.#pending = [];
+  }
+
+  /** Returns the candidates for the last request at or before `index`, from the backup and from the member's buffer. */
+  async #requestsNear(index: number): Promise<(EntryDigest | null)[]> {
+    const stored = this.#claim?.head.lastRequest ?? null;
+    return stored?.index === index ? [stored] : [stored, await bufferedRequest(this.#options.source, index)];
   }
 
   async #writeLog(
@@ -481,7 +489,9 @@ export class BackupJob {
   async #storeSnapshot(history: string): Promise<void> {
     const { source, monotonicMs } = this.#options;
     const lastEntryMs = this.#pending.at(-1)?.timeMs ?? this.#claim!.head.endTimeMs;
+    const { lastRequest } = this.#claim!.head;
     const { chunks, index, revision, timeMs } = await source.snapshot();
+    this.#snapshotEnd = { index, request: lastRequest };
     // Even if the clock has gone back, a snapshot must not look older than the entries in it.
     const point = { index, revision, timeMs: Math.max(timeMs, lastEntryMs) };
     const takenMs = monotonicMs();
@@ -506,15 +516,16 @@ export class BackupJob {
     hash: Hash,
   ): AsyncGenerator<Uint8Array> {
     const { source } = this.#options;
-    const lastEntry = await bufferedEntry(source, index);
+    // The member may drop these entries from its buffer during the upload.
+    const requests = await this.#requestsNear(index);
+    const entry = await bufferedEntry(source, index);
     for await (const chunk of this.#untilStopped(chunks)) {
       hash.update(chunk);
       yield chunk;
     }
     const { lastRequest } = await this.#storeUpTo(history, index);
-    // The last entry may be empty, and then is the same in any copy of the cluster.
-    const entry = lastRequest !== null && lastRequest.index <= index ? lastRequest : lastEntry;
-    const page = encodeAncestryPage(ancestryAt(index, await source.lineage(), entry));
+    requests.push(lastRequest, this.#snapshotEnd.request);
+    const page = encodeAncestryPage({ ...ancestryAt(index, await source.lineage(), requests), entry });
     yield Buffer.concat([page, hash.update(page).copy().digest()]);
   }
 

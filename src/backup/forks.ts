@@ -2,10 +2,10 @@
  * Detects that two running copies of a cluster have written to one history. Stores have no locks, so both copies can
  * pass the ownership check at the same time. Their files then differ where they overlap, or in their ancestry.
  */
-import type { Ancestry } from "./ancestry.js";
-import type { StoredSnapshot } from "./catalog.js";
+import { lastUpTo, type Ancestry } from "./ancestry.js";
+import type { StoredLog, StoredSnapshot } from "./catalog.js";
 import type { Head } from "./head.js";
-import { digestOf, Lineage, type EntryDigest } from "./lineage.js";
+import { digestOf, lastRequestIn, Lineage, type EntryDigest, type Segment } from "./lineage.js";
 import type { TimedBatch } from "./log-file.js";
 import { CorruptFileError } from "./store-errors.js";
 
@@ -18,7 +18,7 @@ export interface DecodedFile extends StoredSnapshot {
   readonly batches: readonly TimedBatch[];
   /** Summarizes the ancestry and the batches. */
   readonly lineage: Lineage;
-  readonly ancestor: EntryDigest | null;
+  readonly ancestry: Ancestry;
 }
 
 export function decodedFile(
@@ -28,7 +28,7 @@ export function decodedFile(
 ): DecodedFile {
   const lineage = new Lineage(ancestry.segments);
   for (const { batch } of batches) lineage.add(batch);
-  return { ...file, batches, lineage, ancestor: ancestry.entry };
+  return { ...file, batches, lineage, ancestry };
 }
 
 /** Throws ForkError if the file contradicts the history's head file. */
@@ -36,16 +36,61 @@ export function checkBelongsTo(head: Pick<Head, "segments"> | null, { name, line
   if (lineage.contradicts(new Lineage(head?.segments))) throw new ForkError(`${name} belongs to another history`);
 }
 
-/** Returns an error message if `file` and one of `others` come from different Raft logs; otherwise null. */
-export function describeFork(file: DecodedFile, others: readonly DecodedFile[]): string | null {
+/**
+ * Returns an error message if `file` and one of `others`, which it overlaps or continues, come from different Raft logs;
+ * otherwise null. `logs` lists the history's log files.
+ */
+export async function describeFork(
+  file: DecodedFile,
+  others: readonly DecodedFile[],
+  logs: readonly StoredLog[],
+  read: (log: StoredLog) => Promise<DecodedFile>,
+): Promise<string | null> {
   for (const other of others) {
     const index = firstDifference(other.batches, file.batches);
     if (index === null && !differInAncestry(other, file)) continue;
     const where = index === null ? "in earlier entries" : `at entry ${index}`;
-    return `${other.name} and ${file.name} differ ${where}: two copies of the cluster have written to this backup`;
+    return forkText([other, file], where);
+  }
+  return describeEarlierFork(file, others, logs, read);
+}
+
+const forkText = ([a, b]: readonly [DecodedFile, DecodedFile], where: string): string =>
+  `${a.name} and ${b.name} differ ${where}: two copies of the cluster have written to this backup`;
+
+/**
+ * Checks files that know different last requests where they meet, as happens after a gap. Compares the
+ * older request with the `logs` that hold it. A missing or unreadable file proves nothing: a single cluster can also
+ * store two adjacent files that no request links.
+ */
+async function describeEarlierFork(
+  file: DecodedFile,
+  others: readonly DecodedFile[],
+  logs: readonly StoredLog[],
+  read: (log: StoredLog) => Promise<DecodedFile>,
+): Promise<string | null> {
+  for (const other of others) {
+    const end = Math.min(file.index, other.index);
+    const [ours, theirs] = [lastKnownRequest(file, end), lastKnownRequest(other, end)];
+    if (ours === null || theirs === null || ours.index === theirs.index) continue;
+    const [source, request] = ours.index < theirs.index ? [file, ours] : [other, theirs];
+    for (const log of logs.filter(({ firstIndex, index }) => firstIndex <= request.index && request.index <= index)) {
+      const holder = await read(log).catch(() => null);
+      if (holder !== null && contradictsEntry(holder, request))
+        return forkText([holder, source], `at entry ${request.index}`);
+    }
   }
   return null;
 }
+
+function lastKnownRequest({ batches, ancestry }: DecodedFile, indexMax: number): EntryDigest | null {
+  const summarized = ancestry.segments.filter(({ kind }) => kind === "request").map(firstEntryOf);
+  return lastUpTo(indexMax, [lastRequestIn(batches, indexMax), ancestry.request ?? null, ...summarized]);
+}
+
+const firstEntryOf = ({ firstIndex, digest }: Segment): EntryDigest => ({ index: firstIndex, digest });
+
+const recordedEntries = ({ request, entry }: Ancestry): EntryDigest[] => [request, entry].flatMap((each) => each ?? []);
 
 const differInAncestry = (a: DecodedFile, b: DecodedFile): boolean =>
   a.lineage.contradicts(b.lineage) ||
@@ -53,15 +98,12 @@ const differInAncestry = (a: DecodedFile, b: DecodedFile): boolean =>
   namedEntries(b).some((entry) => contradictsEntry(a, entry));
 
 /** Returns the entries whose digests are known without the file's batches. */
-function namedEntries({ lineage, ancestor }: DecodedFile): EntryDigest[] {
-  const named = lineage.segments.flatMap(({ firstIndex, digest }) =>
-    digest === "" ? [] : { index: firstIndex, digest },
-  );
-  return ancestor === null ? named : [...named, ancestor];
+function namedEntries({ lineage, ancestry }: DecodedFile): EntryDigest[] {
+  return [...lineage.segments.filter(({ digest }) => digest !== "").map(firstEntryOf), ...recordedEntries(ancestry)];
 }
 
-function contradictsEntry({ batches, ancestor }: DecodedFile, { index, digest }: EntryDigest): boolean {
-  if (ancestor?.index === index) return ancestor.digest !== digest;
+function contradictsEntry({ batches, ancestry }: DecodedFile, { index, digest }: EntryDigest): boolean {
+  if (recordedEntries(ancestry).some((entry) => entry.index === index && entry.digest !== digest)) return true;
   const found = batches.find(({ batch }) => batch.firstIndex <= index && index <= batch.lastIndex);
   return found !== undefined && digestOf(found.batch, index) !== digest;
 }

@@ -5,11 +5,11 @@
 import { readWhole, type BackupStore } from "./backup-store.js";
 import { endOf, gapsOf, headName, isWithin, parseFileName, type History } from "./catalog.js";
 import { encodeHead, type ClockStep, type Gap, type Losses, type Point, type SnapshotDigest } from "./head.js";
-import { Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
+import { lastRequestIn, Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
 import type { TimedBatch } from "./log-file.js";
 import type { MemberLog } from "./ownership.js";
 import type { SnapshotAges } from "./retention.js";
-import { clockStepsIn, lastRequestIn } from "./tail.js";
+import { clockStepsIn } from "./tail.js";
 
 /** Maximum lengths of the lists in a backup's head file, which is rewritten every few seconds. */
 const segmentsMax = 32;

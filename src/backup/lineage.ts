@@ -41,9 +41,20 @@ export function digestOf(batch: EntryBatch, index: number): string {
   return createHash("sha256").update(`${batch.term} `).update(batch.dataOf(index)).digest("hex").slice(0, 32);
 }
 
-export function kindOf(batch: EntryBatch, index: number): SegmentKind {
+function kindOf(batch: EntryBatch, index: number): SegmentKind {
   if (batch.typeOf(index) !== EntryType.Normal) return "config";
   return batch.startOf(index) === batch.endOf(index) ? "empty" : "request";
+}
+
+/** Identifies the last request in the batches that is at or before `indexMax`. Returns null if there is none. */
+export function lastRequestIn(
+  batches: readonly { readonly batch: EntryBatch }[],
+  indexMax = Infinity,
+): EntryDigest | null {
+  for (const { batch } of batches.toReversed())
+    for (let index = Math.min(batch.lastIndex, indexMax); index >= batch.firstIndex; index--)
+      if (kindOf(batch, index) === "request") return { index, digest: digestOf(batch, index) };
+  return null;
 }
 
 /**

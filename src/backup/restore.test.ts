@@ -258,8 +258,7 @@ const divergences: Readonly<Record<string, (each: ModelCluster) => Promise<void>
   },
   "their summaries lack the first request of the term": async (each) => {
     await write(each.elect(), 1);
-    each.members[0]!.lineage = new Lineage();
-    each.members[0]!.lineage.mark(each.last.index, each.term);
+    forgetEntries(each);
   },
   "a leader stops before it writes the head, and its successor knows only the last request": async (each) => {
     const name = each.store.named(".json")[0]!;
@@ -296,6 +295,104 @@ for (const [condition, diverge] of Object.entries(divergences)) {
     assert.deepEqual(restored, new Set(copies.map(({ last }) => last.hash)));
   });
 }
+
+/** Makes member 0 forget all entries, as if it had joined through a peer's snapshot at the last one. */
+function forgetEntries(cluster: ModelCluster): void {
+  cluster.members[0]!.lineage = new Lineage();
+  cluster.members[0]!.lineage.mark(cluster.last.index, cluster.term);
+}
+
+/** Runs a cluster and its clone from revision 13 on, each with its own copy of the backup. */
+async function forked(run: Parameters<typeof sharedWithClone>[0]): Promise<[ModelCluster, ModelCluster]> {
+  const cluster = await backedUp();
+  const clone = cluster.copy(new MemoryStore(new Map(cluster.store.files)));
+  for (const each of [cluster, clone]) await run(each, each === clone);
+  return [cluster, clone];
+}
+
+/** Checks that the `names` of one copy cannot be continued with the last log file of the other. */
+async function assertNotContinued(first: ModelCluster, names: readonly string[], second: ModelCluster): Promise<void> {
+  const store = new MemoryStore(new Map(names.map((name) => [name, first.store.files.get(name)!])));
+  const { revision } = second.last;
+  const last = logEndingAt(second.store, revision);
+  store.files.set(last, second.store.files.get(last)!);
+  await assert.rejects(restore(store, { revision }), anyFork);
+  assert.match(await errorsOf(store), anyFork);
+  for (const each of [first, second]) assert.deepEqual((await restore(each.store)).state, each.last);
+}
+
+for (const condition of ["empty", "not buffered yet"]) {
+  test(`a snapshot that the stored log overtakes identifies its copy if its last entry is ${condition}`, async (t) => {
+    const [cluster, clone] = await forked(async (each) => {
+      await write(each.elect(), 1);
+      await each.elect().sync();
+      if (condition !== "empty") each.grantLease();
+      forgetEntries(each);
+    });
+    const open = cluster.snapshot.bind(cluster);
+    t.mock.method(cluster, "snapshot", () => {
+      if (condition !== "empty") t.mock.method(cluster, "entries", async () => null);
+      return open();
+    });
+    await cluster.poll(hour);
+    t.mock.restoreAll();
+    await clone.sync();
+    for (const each of [cluster, clone]) each.put(2);
+    for (const each of [cluster, clone]) await each.sync();
+    await assertNotContinued(cluster, cluster.store.named(".db").slice(-1), clone);
+  });
+}
+
+test("the first log file after a gap is compared with the file that holds its last known request", async () => {
+  const [cluster, clone] = await forked(async (each, isClone) => {
+    await write(each.elect(), 1);
+    if (!isClone) return write(each, 2);
+    each.put(4);
+    forgetEntries(each);
+    each.put();
+    each.overflow();
+    await each.sync();
+  });
+  await assertNotContinued(cluster, [...cluster.store.named(".db"), ...cluster.store.named(".log")], clone);
+});
+
+test("a log file that overlaps the last file of a deposed leader identifies the entries before it", async () => {
+  const [cluster, clone] = await forked(async (each, isClone) => {
+    await write(each.elect(), 1);
+    if (!isClone) return;
+    const deposed = each.job;
+    forgetEntries(each);
+    each.put();
+    await each.poll(0);
+    each.elect().put();
+    await each.poll(0);
+    // The deposed leader receives no further entries.
+    const unseen = each.log.splice(-2);
+    deposed.stop();
+    await deposed.run();
+    each.log.push(...unseen);
+    await each.sync();
+  });
+  await assertNotContinued(cluster, [...cluster.store.named(".db"), ...cluster.store.named(".log")], clone);
+});
+
+test("restores across a gap that a deposed leader has filled, although no request links the two files", async () => {
+  const cluster = await backedUp();
+  const lineage = new Lineage(cluster.members[1]!.lineage.segments);
+  cluster.elect().put(2);
+  const deposed = cluster.copy(new MemoryStore(new Map(cluster.store.files))).elect();
+  deposed.log.pop();
+  await deposed.sync();
+  // Member 1 has missed the whole term, and catches up through a snapshot.
+  lineage.mark(cluster.last.index, cluster.term);
+  cluster.members[1] = { lineage, bufferedFrom: cluster.last.index + 1 };
+  await write(cluster.elect(1), 1);
+  const late = logEndingAt(deposed.store, 15);
+  cluster.store.files.set(late, deposed.store.files.get(late)!);
+  assert.equal(cluster.store.named(".db").length, 2);
+  assert.deepEqual((await restore(cluster.store)).state, cluster.last);
+  assert.equal(await errorsOf(cluster.store), "");
+});
 
 test("a restore passes over a clone's snapshot, and verification names it", async () => {
   const cluster = await backedUp();

@@ -209,18 +209,19 @@ class LogReader {
 
   async after(last: number): Promise<DecodedFile> {
     const { store, history } = this.#options;
+    const read = (log: StoredLog): Promise<DecodedFile> => readLog(store, log);
     let reason = `entry ${last + 1} is missing`;
     this.#files = this.#files.filter(({ index }) => index >= last);
     for (let log = this.#findUnread(last); log !== undefined; log = this.#findUnread(last)) {
       this.#attempted.add(log.name);
       try {
-        this.#files.push(await readLog(store, log));
+        this.#files.push(await read(log));
       } catch (error) {
         if (log.index > last) reason = (error as Error).message;
         await this.#listAgain(log, error as Error);
         continue;
       }
-      const fork = describeFork(this.#files.at(-1)!, this.#files.slice(0, -1));
+      const fork = await describeFork(this.#files.at(-1)!, this.#files.slice(0, -1), this.#logs, read);
       if (fork !== null) throw await this.#failure(fork);
     }
     const next = this.#files.find(({ index }) => index > last);

@@ -5,7 +5,7 @@
 import { readWhole, type BackupStore } from "./backup-store.js";
 import type { History, StoredLog, StoredSnapshot } from "./catalog.js";
 import type { ClockStep, Point } from "./head.js";
-import { digestOf, kindOf, Lineage, type EntryDigest } from "./lineage.js";
+import { lastRequestIn, Lineage, type EntryDigest } from "./lineage.js";
 import { decodeLog, type TimedBatch } from "./log-file.js";
 import { checkSnapshot } from "./snapshot-check.js";
 import { CorruptFileError } from "./store-errors.js";
@@ -74,13 +74,6 @@ async function intactBatches(store: BackupStore, log: StoredLog): Promise<TimedB
     if (error instanceof CorruptFileError) return [];
     throw error;
   }
-}
-
-export function lastRequestIn(batches: readonly TimedBatch[]): EntryDigest | null {
-  for (const { batch } of batches.toReversed())
-    for (let index = batch.lastIndex; index >= batch.firstIndex; index--)
-      if (kindOf(batch, index) === "request") return { index, digest: digestOf(batch, index) };
-  return null;
 }
 
 /** Returns where the clock went back in the entries that follow `after`. */

@@ -77,7 +77,7 @@ async function checkFiles(
       const file = await readLog(store, log);
       checkBelongsTo(history.head, file);
       const bases = snapshots.filter(({ index }) => index >= log.firstIndex - 1 && index <= log.index);
-      const fork = describeFork(file, [...adjacent, ...bases]);
+      const fork = await describeFork(file, [...adjacent, ...bases], history.logs, (each) => readLog(store, each));
       if (fork !== null) throw new ForkError(fork);
       adjacent.push(file);
     });
