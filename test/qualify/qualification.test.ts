@@ -37,6 +37,13 @@ describe("the table", () => {
     assert.deepEqual(unassignedFiles(onRelease, files), testFiles("test/e2e/native"));
   });
 
+  test("runs each of 48 schedules once, and those with a restart after the others", () => {
+    const [first, second, alone] = suites.filter(({ env }) => env?.["SEEDS"] !== undefined);
+    const seeds = [first, second, alone].flatMap((suite) => suite!.env!["SEEDS"]!.split(","));
+    assert.deepEqual([seeds.length, new Set(seeds).size], [48, 48]);
+    assert.deepEqual(alone!.after, [...new Set([first!.name, second!.name])]);
+  });
+
   test("names only tests and scripts that exist", () => {
     const files = testFiles(".");
     for (const prefix of prefixesOf(stages))

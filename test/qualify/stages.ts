@@ -39,7 +39,7 @@ function comparisonParts(seed: number): Part[] {
 export const stages: readonly Stage[] = [
   {
     name: releaseStage,
-    minutes: 12,
+    minutes: 9,
     needs: ["go"],
     parts: () => [
       { name: "artifacts", command: [process.execPath, "dist/test/qualify/build-release.js"] },
@@ -57,7 +57,7 @@ export const stages: readonly Stage[] = [
   },
   {
     name: "unit",
-    minutes: 15,
+    minutes: 10,
     isSourceOnly: true,
     needs: ["strace"],
     parts: () => [onBundledNode("src/", "test/exhaustive/", "test/scenario/")],
@@ -72,7 +72,7 @@ export const stages: readonly Stage[] = [
     ],
   },
   { name: "mutants", minutes: 11, isSourceOnly: true, parts: () => [halfOfMutants(0), halfOfMutants(1)] },
-  { name: "sanitizers", minutes: 12, isSourceOnly: true, parts: () => [e2e("native/")] },
+  { name: "sanitizers", minutes: 8, isSourceOnly: true, parts: () => [e2e("native/")] },
   { name: "fuzzers", minutes: 8, isSourceOnly: true, parts: () => [e2e("native/fuzz.")] },
   { name: "robustness", minutes: 6, parts: () => [e2e("alone/")] },
   {
@@ -113,18 +113,11 @@ export const stages: readonly Stage[] = [
   {
     name: "artifacts",
     minutes: 24,
-    needs: ["qemu-aarch64"],
+    needs: ["qemu-aarch64", "strace"],
     // Without RELEASE, the test for arm64 builds its own archive.
     parts: () => [e2e("release/"), { ...e2e("release/arm64."), env: { RELEASE: undefined } }],
   },
-  { name: "kubernetes", minutes: 16, parts: () => [e2e("helm/", "release/kubeadm.")] },
-  {
-    name: "large",
-    minutes: 30,
-    concurrency: 1,
-    parts: () => [
-      { ...e2e("large/full-size."), env: { FULL_SIZE_GB: "8" } },
-      { ...e2e("large/free-list."), env: { SOAK_MINUTES: "10" } },
-    ],
-  },
+  { name: "kubernetes", minutes: 12, parts: () => [e2e("helm/", "release/kubeadm.")] },
+  { name: "large", minutes: 30, parts: () => [{ ...e2e("large/full-size."), env: { FULL_SIZE_GB: "8" } }] },
+  { name: "allocator", minutes: 16, parts: () => [{ ...e2e("large/free-list."), env: { SOAK_MINUTES: "10" } }] },
 ];

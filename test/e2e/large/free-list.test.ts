@@ -4,7 +4,7 @@
  * every acknowledged write must be present. The file must stop growing.
  *
  * Compactions, readers and kills are paced by the bytes written, so the file's size does not depend on the machine's
- * speed. LONG=1 runs the soak, for SOAK_MINUTES minutes (default 60).
+ * speed. LONG=1 runs the soak, for SOAK_MINUTES minutes (default 60) and at least 40 GiB of writes.
  */
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
@@ -273,7 +273,7 @@ test("the free list stays intact and the file stops growing under churn, slow re
     assert.ok(pages * pageBytes <= fileBytesMax, `the file has ${pages} pages`);
     fileSizes.push(pages * pageBytes);
   };
-  while (performance.now() - startMs < durationMs) {
+  while (performance.now() - startMs < durationMs || soak.writtenBytes < 2 * settlingBytes) {
     await soak.loadAndKill(prng.below(prng.oneIn(2) ? roundBytesMax : stallBytesMax));
     check();
     await soak.restartAndCompare();
@@ -281,8 +281,6 @@ test("the free list stays intact and the file stops growing under churn, slow re
   await soak.member.stopCleanly();
   check();
   assert.ok(soak.counts.compactions > 0 && soak.counts.stalledReaders > 0, "the run is too short");
-  if (soak.writtenBytes < 2 * settlingBytes)
-    return t.diagnostic("too few writes to tell whether the file stops growing");
   const [halfway, last] = [fileSizes[fileSizes.length >> 1]!, fileSizes.at(-1)!];
   assert.ok(
     last <= lateGrowthMax * halfway,
