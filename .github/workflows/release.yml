@@ -28,7 +28,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
-          apt-get install --yes --no-install-recommends iproute2 procps \
+          apt-get install --yes --no-install-recommends iproute2 procps strace \
             libcap2-bin libstdc++6-arm64-cross qemu-user
           rustup target add aarch64-unknown-linux-gnu
       - name: Build

@@ -75,8 +75,8 @@ function keepStdioBlocking(): void {
   }
 }
 
-/** Matches arguments that request help, the version or a subcommand instead of starting a member. */
-const nonServerArgument = /^(--?(h|help|version)|gateway|grpc-proxy)$/;
+/** Matches arguments that request help or the version instead of starting a member. */
+const informationFlag = /^--?(h|help|version)$/;
 
 keepStdioBlocking();
 ignoreSignals();
@@ -91,9 +91,11 @@ try {
 }
 const memoryLimitBytes = cgroupMemoryLimit();
 sizePools(memoryLimitBytes);
-if (!process.argv.slice(2).some((argument) => nonServerArgument.test(argument))) {
+const args = process.argv.slice(2);
+const isProxy = args[0] === "gateway" || args[0] === "grpc-proxy";
+if (!isProxy && !args.some((argument) => informationFlag.test(argument))) {
   setMemoryLimit(memoryLimitBytes);
   // Start loading the apply thread now. It is the longest part of startup that can run concurrently with the rest.
   prestartThread("apply/apply.worker.js", "apply");
-  listenEarly(process.argv.slice(2), process.env);
+  listenEarly(args, process.env);
 }

@@ -14,11 +14,14 @@
 
 #[path = "../../core/src/sys/call_filter.rs"]
 mod call_filter;
+mod client_ports;
 mod elf;
 mod host;
 mod payload;
 mod settings;
 mod stack;
+#[path = "../../core/src/sys/tcp_listen.rs"]
+mod tcp_listen;
 
 use std::convert::Infallible;
 use std::ffi::{OsString, c_char, c_int};

@@ -1,6 +1,6 @@
 //! Node's flags and environment, according to scripts/node-settings.conf. scripts/etcd.sh is the shell equivalent.
 
-use crate::host;
+use crate::{client_ports, host};
 use std::ffi::OsString;
 use std::io;
 use std::mem::MaybeUninit;
@@ -51,6 +51,7 @@ impl Settings {
         self.set("NOHUP", is_hangup_ignored().then_some("1"));
         if !(args.first()).is_some_and(|arg| arg == "gateway" || arg == "grpc-proxy") {
             self.flags.extend(values("member-flag"));
+            self.set("LAUNCHER_SOCKETS", Some(&client_ports::open(args)));
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ import { listenError } from "./edge.js";
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   listenTcp(host: string, port: number, reusePort: boolean): number;
-  reserveTcp(host: string, port: number): void;
+  reserveTcp(host: string, port: number, fd: number | undefined): void;
 };
 
 /** Returns the argument for `server.listen`, which takes ownership of the socket. Throws EdgeListenError. */
@@ -18,7 +18,10 @@ export function listenTcp({ host, port }: HostPort, reusePort = false): { readon
   }
 }
 
-/** Listens on an address, if possible. The next listener for the same host and port takes over the waiting connections. */
-export function reserveTcp({ host, port }: HostPort): void {
-  native.reserveTcp(host, port);
+/**
+ * Listens on an address, if possible. The next listener for the same host and port takes over the waiting connections.
+ * `fd` is a socket that already listens there, which the caller must no longer use.
+ */
+export function reserveTcp({ host, port }: HostPort, fd?: number): void {
+  native.reserveTcp(host, port, fd);
 }

@@ -175,6 +175,32 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     assert.ok(Math.max(...sizes) > 20_000_000, sizes.join());
   });
 
+  const clientUrls = "http://127.0.0.1:2379,http://0.0.0.0:3379";
+  const traced = "strace -f -o trace -e trace=bind,clone,clone3 etcd --advertise-client-urls=http://127.0.0.1:2379";
+  /** Returns the client ports that were bound before and after Node.js started its first thread. */
+  const boundPorts = async (): Promise<string[][]> =>
+    (await shell("cat trace")).split(/ clone(.*)/s, 2).map((calls) => calls.match(/(?<=htons\()\d379(?=\))/g) ?? []);
+
+  for (const [source, command] of Object.entries({
+    "a flag": `${traced} --name gateway --listen-client-urls=${clientUrls} <&-`,
+    "a repeated flag": `${traced} --listen-client-urls=http://127.0.0.1:4379 -listen-client-urls ${clientUrls}`,
+    "a variable": `ETCD_LISTEN_CLIENT_URLS=${clientUrls} ${traced}`,
+  })) {
+    test(`open the client ports of ${source} before Node.js starts, and serve on those sockets`, async () => {
+      await serve(command);
+      await shell("etcdctl put k v; etcdctl --endpoints 127.0.0.1:3379 get k");
+      assert.deepEqual(await boundPorts(), [["2379", "3379"], []]);
+    });
+  }
+
+  test("open no port to print the version, and close a port that the configuration does not have", async () => {
+    await shell(`ETCD_LISTEN_CLIENT_URLS=${clientUrls} ${traced} --version`);
+    assert.deepEqual(await boundPorts(), [[], []]);
+    await serve(`exec etcd --initial-cluster-token --listen-client-urls=${clientUrls}`);
+    await shell("etcdctl put k v");
+    await assert.rejects(shell("exec 3</dev/tcp/127.0.0.1/3379"), /Connection refused/);
+  });
+
   test("keep serving, and start threads and processes, after their file is replaced", async () => {
     await shell(`cp /usr/local/bin/etcd .; printf 'backup-to: backup\\nbcrypt-cost: 4\\n' > etcd.yml`);
     const pid = await serve("exec ./etcd --config-file etcd.yml");

@@ -2,21 +2,21 @@
 
 use super::channel::Channel;
 use super::tunnel::Tunnel;
+use crate::sys::tcp_listen::listen_tcp;
 use crate::tls::TlsStream;
 use mio::event::Source;
 use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};
-use socket2::{Domain, Protocol, SockAddr, SockRef, Socket as RawSocket, TcpKeepalive, Type};
+use socket2::{SockRef, TcpKeepalive};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::mem::MaybeUninit;
-use std::net::{IpAddr, Shutdown, SocketAddr, ToSocketAddrs};
+use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-const BACKLOG: i32 = 4096;
 /// TCP keepalive interval. This is Go's default.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
@@ -41,16 +41,19 @@ pub struct ListenError {
     pub cause: io::Error,
 }
 
-/// Returns the listeners from `Listener::reserve` that have not been taken over, by host and port.
-fn reserved() -> MutexGuard<'static, BTreeMap<(String, u16), Listener>> {
-    static RESERVED: Mutex<BTreeMap<(String, u16), Listener>> = Mutex::new(BTreeMap::new());
+/// The sockets from `Listener::reserve` that have not been taken over, by host and port.
+type Reserved = BTreeMap<(String, u16), std::net::TcpListener>;
+
+fn reserved() -> MutexGuard<'static, Reserved> {
+    static RESERVED: Mutex<Reserved> = Mutex::new(BTreeMap::new());
     RESERVED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Listener {
     /// Listens on an unshared address, so that connections wait for the next `open` of it. That call reports any error.
-    pub fn reserve(host: String, port: u16) {
-        if let Ok(listener) = open_tcp(&host, port, false) {
+    /// `opened` is a socket that already listens there.
+    pub fn reserve(host: String, port: u16, opened: Option<std::net::TcpListener>) {
+        if let Some(listener) = opened.or_else(|| listen_tcp(&host, port, false).ok()) {
             reserved().insert((host, port), listener);
         }
     }
@@ -171,58 +174,10 @@ fn open_unix(path: &Path) -> Result<Listener, ListenError> {
         .map_err(|cause| error(format!("listen unix {}: bind", path.display()), cause))
 }
 
-/// Listens on a TCP address as Go does. "0.0.0.0", "::" and an empty host mean all IPv4 and IPv6 addresses. A host name
-/// means its first IPv4 address, or its first address if it has no IPv4 address.
 fn open_tcp(host: &str, port: u16, shared: bool) -> io::Result<Listener> {
-    if let Some(listener) = reserved().remove(&(host.to_owned(), port)) {
-        return Ok(listener);
-    }
-    let ip: Option<IpAddr> = host.parse().ok();
-    if host.is_empty() || ip.is_some_and(|ip| ip.is_unspecified()) {
-        let any_ipv4 = SocketAddr::from(([0u8; 4], port));
-        return match bind_tcp(SocketAddr::from(([0u16; 8], port)), shared) {
-            Err(error) if has_no_ipv6(&error) && ip.is_none_or(|ip| ip.is_ipv4()) => {
-                bind_tcp(any_ipv4, shared)
-            }
-            result => result,
-        };
-    }
-    let addresses: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
-        Ok(addresses) => addresses.collect(),
-        // "localhost" must work even without a resolver.
-        Err(_) if host == "localhost" => vec![SocketAddr::from(([127, 0, 0, 1], port))],
-        Err(error) => return Err(error),
-    };
-    let ipv4 = addresses.iter().find(|address| address.is_ipv4());
-    match ipv4.or(addresses.first()) {
-        Some(address) => bind_tcp(*address, shared),
-        None => Err(io::Error::new(
-            io::ErrorKind::AddrNotAvailable,
-            "no such host",
-        )),
-    }
-}
-
-fn has_no_ipv6(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::AddrNotAvailable
-        || error.raw_os_error() == Some(libc::EAFNOSUPPORT)
-}
-
-fn bind_tcp(address: SocketAddr, shared: bool) -> io::Result<Listener> {
-    let socket = RawSocket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    if address.is_ipv6() && address.ip().is_unspecified() {
-        socket.set_only_v6(false)?;
-    }
-    socket.set_reuse_address(true)?;
-    socket.set_reuse_port(shared)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&SockAddr::from(address))?;
-    socket.listen(BACKLOG)?;
-    Ok(Listener::Tcp(TcpListener::from_std(socket.into())))
+    let reservation = reserved().remove(&(host.to_owned(), port));
+    let listener = reservation.map_or_else(|| listen_tcp(host, port, shared), Ok)?;
+    Ok(Listener::Tcp(TcpListener::from_std(listener)))
 }
 
 /// Enables TCP_NODELAY for low latency and TCP keepalive to detect dead clients. Errors are ignored, because the socket
@@ -381,7 +336,7 @@ pub fn write_some(socket: &mut impl Write, bytes: &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
     use crate::testing::wait_for;
-    use std::net::TcpStream;
+    use std::net::{IpAddr, TcpStream};
 
     fn listener(host: &str) -> Listener {
         let address = Address::Tcp {

@@ -14,6 +14,7 @@
 //! * [`memory`]: returns unused memory to the operating system.
 //! * [`memory_lock`]: locks the database file in memory.
 //! * `priority`: CPU priority of background threads.
+//! * `tcp_listen`: opens TCP listeners.
 //! * [`v8_heaps`]: triggers garbage collection in all JavaScript threads.
 
 pub mod bounded_write;
@@ -31,4 +32,5 @@ pub mod large_files;
 pub mod memory;
 pub mod memory_lock;
 pub mod priority;
+pub(crate) mod tcp_listen;
 pub mod v8_heaps;
