@@ -1,6 +1,6 @@
 /**
  * The sending end of a stream that a peer has opened. Raft messages are written as the body of an HTTP response that
- * never ends. All messages added before a `flush` are sent with one write.
+ * never ends. Small messages added before a `flush` are sent with one write.
  *
  * At most `waitingBytesMax` unsent bytes are buffered. Beyond that, messages are dropped.
  */
@@ -13,6 +13,11 @@ import { toWire } from "./wire-message.js";
 const waitingBytesMax = 32 << 20;
 /** The same for relayed messages. It is lower, so that they never displace this peer's own. */
 const relayedBytesMax = 8 << 20;
+/**
+ * Size at which messages are written without waiting for `flush`. A follower's backlog would otherwise make the encoder
+ * allocate and copy ever larger buffers, which delays the leader's heartbeats.
+ */
+const earlyWriteBytes = 512 << 10;
 
 /** A peer's request to open a stream, which has passed all checks. */
 export interface StreamRequest {
@@ -48,6 +53,8 @@ export class StreamWriter {
   #isChunked = true;
   /** Whether anything was written since the last `keepAlive`. */
   #hasWritten = false;
+  /** Bytes written since the last `flush`. Limits the work of one turn, even if the peer reads them at once. */
+  #earlyBytes = 0;
 
   constructor(kind: StreamKind, hooks: StreamWriterHooks) {
     this.#kind = kind;
@@ -80,12 +87,17 @@ export class StreamWriter {
 
   /** Returns whether Raft may add an append. Half of the buffer stays free for other messages. */
   hasRoom(isRelayed = false): boolean {
-    return 2 * this.#waitingBytes <= (isRelayed ? relayedBytesMax : waitingBytesMax);
+    return 2 * Math.max(this.#waitingBytes, this.#earlyBytes) <= (isRelayed ? relayedBytesMax : waitingBytesMax);
   }
 
   /** Buffers a message. Returns false, and drops it, if there is no connection or the peer is reading too slowly. */
   add(message: Message, isRelayed = false): boolean {
     if (this.#waitingBytes > (isRelayed ? relayedBytesMax : waitingBytesMax)) return false;
+    const { length } = this.#encoder.output;
+    if (length >= earlyWriteBytes) {
+      this.#earlyBytes += length;
+      this.#write();
+    }
     this.#encoder.add(toWire(message), isRelayed);
     return true;
   }
@@ -96,6 +108,11 @@ export class StreamWriter {
 
   /** Writes the buffered messages. With a `walToken`, the WAL's thread writes them once that token is durable. */
   flush(walToken?: number): void {
+    this.#earlyBytes = 0;
+    this.#write(walToken);
+  }
+
+  #write(walToken?: number): void {
     const socket = this.#socket;
     const { output } = this.#encoder;
     if (socket === null || output.length === 0) return;
