@@ -5,7 +5,7 @@
 
 use crate::tcp_listen::listen_tcp;
 use std::ffi::OsString;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::os::fd::{AsFd, IntoRawFd};
 
 const URL_FLAGS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
@@ -40,9 +40,11 @@ fn open_url(url: &str) -> Option<String> {
     let ("http" | "https", address) = url.split_once("://")? else {
         return None;
     };
-    let address: SocketAddr = address.parse().ok()?;
-    let (host, port) = (address.ip().to_string(), address.port());
-    let listener = listen_tcp(&host, port, false).ok()?;
+    let (host, port) = address.rsplit_once(':')?;
+    let host = host.trim_matches(['[', ']']);
+    host.parse::<IpAddr>().ok()?;
+    let port = port.parse().ok().filter(|&port| port != 0)?;
+    let listener = listen_tcp(host, port, false).ok()?;
     // The copy has a descriptor above those of the standard streams, even if they are closed.
     let fd = listener.as_fd().try_clone_to_owned().ok()?.into_raw_fd();
     Some(format!("{fd} {host} {port}"))

@@ -175,11 +175,13 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     assert.ok(Math.max(...sizes) > 20_000_000, sizes.join());
   });
 
-  const clientUrls = "http://127.0.0.1:2379,http://0.0.0.0:3379";
+  const clientUrls = "http://127.0.0.1:2379,http://[::0]:3379";
   const traced = "strace -f -o trace -e trace=bind,clone,clone3 etcd --advertise-client-urls=http://127.0.0.1:2379";
   /** Returns the client ports that were bound before and after Node.js started its first thread. */
   const boundPorts = async (): Promise<string[][]> =>
-    (await shell("cat trace")).split(/ clone(.*)/s, 2).map((calls) => calls.match(/(?<=htons\()\d379(?=\))/g) ?? []);
+    (await shell("cat trace"))
+      .split(/CLONE_THREAD(.*)/s, 2)
+      .map((calls) => calls.match(/(?<=htons\()\d379(?=\))/g) ?? []);
 
   for (const [source, command] of Object.entries({
     "a flag": `${traced} --name gateway --listen-client-urls=${clientUrls} <&-`,
