@@ -61,7 +61,7 @@ func (n *node) pathOf(name string) string {
 }
 
 func attributesOf(n *inode) fuse.Attr {
-	return fuse.Attr{Ino: n.number, Mode: n.mode, Nlink: n.links, Size: uint64(len(n.data)), Blksize: blockBytes, Blocks: uint64(n.allocatedBytes / 512)}
+	return fuse.Attr{Ino: n.number, Mode: n.mode, Nlink: n.links, Size: uint64(n.data.size), Blksize: blockBytes, Blocks: uint64(n.allocatedBytes / 512)}
 }
 
 func (n *node) child(ctx context.Context, target *inode, out *fuse.EntryOut) *fs.Inode {
@@ -95,7 +95,7 @@ func (n *node) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, o
 		n.inode.mode = n.inode.mode&syscall.S_IFMT | mode
 	}
 	if size, ok := in.GetSize(); ok {
-		if int(size) <= len(n.inode.data) {
+		if int(size) <= n.inode.data.size {
 			n.inode.allocatedBytes = min(n.inode.allocatedBytes, wholeBlocks(int(size)))
 		}
 		n.inode.resize(int(size))
@@ -176,8 +176,7 @@ func (n *node) Open(_ context.Context, flags uint32) (fs.FileHandle, uint32, sys
 
 func (n *node) Read(_ context.Context, _ fs.FileHandle, buffer []byte, offset int64) (fuse.ReadResult, syscall.Errno) {
 	defer lock()()
-	data := n.inode.data
-	return fuse.ReadResultData(buffer[:copy(buffer, data[min(int(offset), len(data)):])]), 0
+	return fuse.ReadResultData(n.inode.data.read(buffer, int(offset))), 0
 }
 
 func (n *node) Write(_ context.Context, file fs.FileHandle, data []byte, offset int64) (uint32, syscall.Errno) {
@@ -204,7 +203,7 @@ func (n *node) Allocate(_ context.Context, _ fs.FileHandle, offset, size uint64,
 	if mode == keepSize {
 		return 0
 	}
-	n.inode.resize(max(len(n.inode.data), int(offset+size)))
+	n.inode.resize(max(n.inode.data.size, int(offset+size)))
 	n.disk.observe("resize " + n.pathOf(""))
 	return 0
 }

@@ -6,9 +6,6 @@ import (
 	"syscall"
 )
 
-// A sector is written either completely or not at all.
-const sectorBytes = 512
-
 // inode is a file or directory, both as processes see it and as it is on the medium.
 type inode struct {
 	number uint64
@@ -31,34 +28,17 @@ type dataChange struct {
 	isDurable bool
 }
 
-type contents []byte
-
-// resize keeps the spare capacity zeroed. Unlike append, it does not touch new memory, which would stall the disk when
-// a large file is preallocated.
-func (c *contents) resize(size int) {
-	if size > cap(*c) {
-		*c = append(make([]byte, 0, max(size, 2*cap(*c))), *c...)
-	}
-	clear((*c)[min(size, len(*c)):])
-	*c = (*c)[:size]
-}
-
-func (c *contents) apply(change *dataChange) {
-	if end := change.offset + len(change.data); change.data == nil || end > len(*c) {
-		c.resize(end)
-	}
-	copy((*c)[change.offset:], change.data)
-}
-
 func (n *inode) isDirectory() bool {
 	return n.mode&syscall.S_IFMT == syscall.S_IFDIR
 }
 
 func (n *inode) write(offset int, data []byte) *dataChange {
-	n.data.apply(&dataChange{offset: offset, data: data})
 	start := offset / sectorBytes * sectorBytes
-	end := min(len(n.data), (offset+len(data)+sectorBytes-1)/sectorBytes*sectorBytes)
-	change := &dataChange{offset: start, data: slices.Clone(n.data[start:end])}
+	end := min(max(n.data.size, offset+len(data)), (offset+len(data)+sectorBytes-1)/sectorBytes*sectorBytes)
+	change := &dataChange{offset: start, data: make([]byte, end-start)}
+	n.data.read(change.data, start)
+	copy(change.data[offset-start:], data)
+	n.data.apply(change)
 	n.changes = append(n.changes, change)
 	return change
 }
@@ -87,7 +67,7 @@ func (n *inode) persist(changes []*dataChange) {
 // survivingData returns the file's contents after a power loss, which each unsynced sector or change of size survives
 // with the given probability.
 func (n *inode) survivingData(random *rand.Rand, survival float64, loss *loss) contents {
-	data := slices.Clone(n.durableData)
+	data := n.durableData.clone()
 	for _, change := range n.changes {
 		if change.isDurable || (change.data == nil && random.Float64() < survival) {
 			data.apply(change)

@@ -119,7 +119,7 @@ func (t *tree) afterPowerLoss(random *rand.Rand, odds survival) (*tree, loss) {
 	var fill func(from, to *inode)
 	fill = func(from, to *inode) {
 		to.data = from.survivingData(random, odds.Sectors, &lost)
-		to.allocatedBytes = min(from.allocatedBytes, wholeBlocks(len(to.data)))
+		to.allocatedBytes = min(from.allocatedBytes, wholeBlocks(to.data.size))
 		for _, name := range slices.Sorted(maps.Keys(from.durableEntries)) {
 			child := from.durableEntries[name]
 			if copies[child] == nil {
@@ -129,7 +129,7 @@ func (t *tree) afterPowerLoss(random *rand.Rand, odds survival) (*tree, loss) {
 			copies[child].links++
 			to.entries[name] = copies[child]
 		}
-		to.durableData, to.durableEntries = slices.Clone(to.data), maps.Clone(to.entries)
+		to.durableData, to.durableEntries = to.data.clone(), maps.Clone(to.entries)
 	}
 	fill(t.root, next.root)
 	return next, lost
