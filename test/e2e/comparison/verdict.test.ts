@@ -93,6 +93,14 @@ test("durations and failed calls have an allowance, except that no call may fail
   }
 });
 
+test("a watch may end in place of one that is silent on etcd, but not the reverse", () => {
+  const worse = (...outcomes: Parameters<typeof compare>): string[] => compare(...outcomes).map((each) => each.measure);
+  assert.deepEqual(worse({ endedWatches: 1 }, { silentWatches: 1 }), []);
+  assert.deepEqual(worse({ endedWatches: 2 }, { silentWatches: 1 }), ["endedWatches"]);
+  assert.deepEqual(worse({ endedWatches: 1, silentWatches: 1 }, { silentWatches: 1 }), ["endedWatches"]);
+  assert.deepEqual(worse({ silentWatches: 1 }, { endedWatches: 1 }), ["silentWatches"]);
+});
+
 test("a difference fails a schedule if the same one occurs in three runs", () => {
   const [calls, lease] = [compare({ failedCalls: 1 }, {}), compare({ lostLeases: 1 }, {})];
   assert.equal(kindOf([]), "passed");

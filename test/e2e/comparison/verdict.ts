@@ -95,9 +95,13 @@ function baseline({ schedule, client, measure, etcd }: Case, { outcomes }: Resul
   return Math.max(etcd[measure], ...pinned.map((outcome) => outcome[measure]));
 }
 
-function limitOf({ schedule, measure }: Case, etcd: number): number {
+function limitOf(found: Case, etcd: number): number {
+  const { schedule, measure } = found;
   if (safetyMeasures.includes(measure)) return 0;
   if (measure.endsWith("Ms")) return allowance.factor * etcd + allowance.ms;
+  // A watch that ends with an error is better than one that stops without the client knowing.
+  if (measure === "endedWatches")
+    return Math.max(etcd, found.etcd.endedWatches + found.etcd.silentWatches - found.ours.silentWatches);
   if (measure !== "failedCalls") return etcd;
   return etcd === 0 ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
 }
