@@ -16,13 +16,14 @@ const pollMs = 20;
 export const until = async (
   condition: () => boolean | Promise<boolean>,
   what: string | (() => string),
+  msMax = hangMs,
 ): Promise<void> => {
-  for (const end = performance.now() + hangMs; !(await condition()); await delay(pollMs)) {
+  for (const end = performance.now() + msMax; !(await condition()); await delay(pollMs)) {
     if (performance.now() > end)
-      throw new Error(`timed out after ${hangMs / 1000} s: ${typeof what === "string" ? what : what()}`);
+      throw new Error(`timed out after ${msMax / 1000} s: ${typeof what === "string" ? what : what()}`);
   }
 };
 
 /** Like `until`, for a condition that stays false if a result is wrong. Its timeout is a failed check, and is final. */
-export const assertEventually: typeof until = (condition, what) =>
-  until(condition, what).catch(({ message }: Error) => assert.fail(message));
+export const assertEventually: typeof until = (...args) =>
+  until(...args).catch(({ message }: Error) => assert.fail(message));

@@ -9,6 +9,7 @@ import {
   callOn,
   GrpcClient,
   ourCommand,
+  patience,
   until,
   type ClusterMember,
   type JsonObject,
@@ -34,6 +35,9 @@ const packagedFlags = [
   "--max-learners=4",
   "--auto-maintenance",
 ];
+
+/** With passwords, a client of etcd's gRPC proxy sometimes hangs in its start. The run then starts again. */
+const clientStepMsMax = 90_000 * patience;
 
 export class Deployment {
   readonly server: "ours" | "etcd";
@@ -259,6 +263,7 @@ export class Deployment {
     await until(
       async () => (await step?.(), pending().length === 0),
       () => `${pending().join(", ")} ${what} on ${this.server}`,
+      clientStepMsMax,
     );
   }
 
