@@ -38,13 +38,13 @@ export function checkBelongsTo(head: Pick<Head, "segments"> | null, { name, line
 
 /**
  * Returns an error message if `file` and one of `others`, which it overlaps or continues, come from different Raft logs;
- * otherwise null. `logs` lists the history's log files.
+ * otherwise null. `logs` lists the history's log files. `read` returns null for an unreadable one.
  */
 export async function describeFork(
   file: DecodedFile,
   others: readonly DecodedFile[],
   logs: readonly StoredLog[],
-  read: (log: StoredLog) => Promise<DecodedFile>,
+  read: (log: StoredLog) => Promise<DecodedFile | null>,
 ): Promise<string | null> {
   for (const other of others) {
     const index = firstDifference(other.batches, file.batches);
@@ -67,7 +67,7 @@ async function describeEarlierFork(
   file: DecodedFile,
   others: readonly DecodedFile[],
   logs: readonly StoredLog[],
-  read: (log: StoredLog) => Promise<DecodedFile>,
+  read: (log: StoredLog) => Promise<DecodedFile | null>,
 ): Promise<string | null> {
   for (const other of others) {
     const end = Math.min(file.index, other.index);
@@ -75,7 +75,7 @@ async function describeEarlierFork(
     if (ours === null || theirs === null || ours.index === theirs.index) continue;
     const [source, request] = ours.index < theirs.index ? [file, ours] : [other, theirs];
     for (const log of logs.filter(({ firstIndex, index }) => firstIndex <= request.index && request.index <= index)) {
-      const holder = await read(log).catch(() => null);
+      const holder = await read(log);
       if (holder !== null && contradictsEntry(holder, request))
         return forkText([holder, source], `at entry ${request.index}`);
     }

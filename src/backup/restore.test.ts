@@ -392,6 +392,12 @@ test("restores across a gap that a deposed leader has filled, although no reques
   assert.equal(cluster.store.named(".db").length, 2);
   assert.deepEqual((await restore(cluster.store)).state, cluster.last);
   assert.equal(await errorsOf(cluster.store), "");
+
+  // The file that holds the last known request is read again for the comparison, and a failure must be reported.
+  const holder = logEndingAt(cluster.store, 13);
+  let reads = 0;
+  cluster.store.before = (call, name) => assert.ok(call !== "read" || name !== holder || ++reads === 1, "timed out");
+  assert.deepEqual((await restore(cluster.store)).unusable, [holder]);
 });
 
 test("a restore passes over a clone's snapshot, and verification names it", async () => {

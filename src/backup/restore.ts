@@ -209,20 +209,21 @@ class LogReader {
 
   async after(last: number): Promise<DecodedFile> {
     const { store, history } = this.#options;
-    const read = (log: StoredLog): Promise<DecodedFile> => readLog(store, log);
     let reason = `entry ${last + 1} is missing`;
+    const read = (log: StoredLog): Promise<DecodedFile | null> =>
+      readLog(store, log).catch(async (error: Error) => {
+        if (log.index > last) reason = error.message;
+        await this.#listAgain(log, error);
+        return null;
+      });
     this.#files = this.#files.filter(({ index }) => index >= last);
     for (let log = this.#findUnread(last); log !== undefined; log = this.#findUnread(last)) {
       this.#attempted.add(log.name);
-      try {
-        this.#files.push(await read(log));
-      } catch (error) {
-        if (log.index > last) reason = (error as Error).message;
-        await this.#listAgain(log, error as Error);
-        continue;
-      }
-      const fork = await describeFork(this.#files.at(-1)!, this.#files.slice(0, -1), this.#logs, read);
+      const file = await read(log);
+      if (file === null) continue;
+      const fork = await describeFork(file, this.#files, this.#logs, read);
       if (fork !== null) throw await this.#failure(fork);
+      this.#files.push(file);
     }
     const next = this.#files.find(({ index }) => index > last);
     if (next === undefined) throw await this.#failure(reason);

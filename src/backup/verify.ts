@@ -1,6 +1,14 @@
 /** Checks every file of a history without restoring it. It may run while a leader is writing that history. */
 import type { BackupStore } from "./backup-store.js";
-import { gapsOf, headName, isHeadLost, isWithin, type History, type StoredSnapshot } from "./catalog.js";
+import {
+  gapsOf,
+  headName,
+  isHeadLost,
+  isWithin,
+  type History,
+  type StoredLog,
+  type StoredSnapshot,
+} from "./catalog.js";
 import { checkBelongsTo, decodedFile, describeFork, ForkError, type DecodedFile } from "./forks.js";
 import { readHistories } from "./read-histories.js";
 import { readLog } from "./restore.js";
@@ -70,6 +78,8 @@ async function checkFiles(
       snapshots.push(decodedFile(snapshot, await checkSnapshot(history, snapshot, store.read(snapshot.name))));
     });
   }
+  // An unreadable file is reported by its own check.
+  const readEarlier = (log: StoredLog): Promise<DecodedFile | null> => readLog(store, log).catch(() => null);
   let adjacent: DecodedFile[] = [];
   for (const log of history.logs) {
     adjacent = adjacent.filter(({ index }) => index >= log.firstIndex - 1);
@@ -77,7 +87,7 @@ async function checkFiles(
       const file = await readLog(store, log);
       checkBelongsTo(history.head, file);
       const bases = snapshots.filter(({ index }) => index >= log.firstIndex - 1 && index <= log.index);
-      const fork = await describeFork(file, [...adjacent, ...bases], history.logs, (each) => readLog(store, each));
+      const fork = await describeFork(file, [...adjacent, ...bases], history.logs, readEarlier);
       if (fork !== null) throw new ForkError(fork);
       adjacent.push(file);
     });
