@@ -93,8 +93,15 @@ test("durations and failed calls have an allowance, except that no call may fail
   }
 });
 
+const worse = (...outcomes: Parameters<typeof compare>): string[] => compare(...outcomes).map((each) => each.measure);
+
+test("a client may notice the loss of a lease that etcd has also revoked, but not give up a valid one", () => {
+  assert.deepEqual(worse({ lostLeases: 1, lostLocks: 1 }, { lostLocks: 1 }), []);
+  assert.deepEqual(worse({ lostLeases: 1 }, { lostLocks: 1 }), ["lostLeases"]);
+  assert.deepEqual(worse({ lostLeases: 1, lostLocks: 1 }, {}), ["lostLeases", "lostLocks"]);
+});
+
 test("a watch may end in place of one that is silent on etcd, but not the reverse", () => {
-  const worse = (...outcomes: Parameters<typeof compare>): string[] => compare(...outcomes).map((each) => each.measure);
   assert.deepEqual(worse({ endedWatches: 1 }, { silentWatches: 1 }), []);
   assert.deepEqual(worse({ endedWatches: 2 }, { silentWatches: 1 }), ["endedWatches"]);
   assert.deepEqual(worse({ endedWatches: 1, silentWatches: 1 }, { silentWatches: 1 }), ["endedWatches"]);

@@ -102,6 +102,8 @@ function limitOf(found: Case, etcd: number): number {
   // A watch that ends with an error is better than one that stops without the client knowing.
   if (measure === "endedWatches")
     return Math.max(etcd, found.etcd.endedWatches + found.etcd.silentWatches - found.ours.silentWatches);
+  // If both servers have revoked the lease, a client that finds out is better off than one that does not.
+  if (measure === "lostLeases") return Math.max(etcd, Math.min(found.ours.lostLocks, found.etcd.lostLocks));
   if (measure !== "failedCalls") return etcd;
   return etcd === 0 ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
 }
