@@ -1,6 +1,6 @@
 /** Tests that `npm run release` rejects bad input before it builds anything. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
@@ -14,7 +14,7 @@ import { defaultNodeVersion } from "./node-runtime.js";
 const directory = createTemporaryDir();
 const output = join(directory, "output");
 const [mirror, cache] = [join(directory, "mirror"), join(directory, "cache")];
-const env = { ...process.env, NODEJS_ORG_MIRROR: pathToFileURL(mirror).href, XDG_CACHE_HOME: cache };
+const env: NodeJS.ProcessEnv = { ...process.env, NODEJS_ORG_MIRROR: pathToFileURL(mirror).href, XDG_CACHE_HOME: cache };
 const host = architectures.find(isHost)!;
 after(() => rmSync(directory, { recursive: true }));
 
@@ -33,6 +33,19 @@ test("unknown options, artifacts and architectures are rejected", () => {
   assert.match(failureOf("--only", "archive,rpm"), /^release: --only: "rpm" is not one of archive, /);
   assert.match(failureOf("--arch", ""), /^release: --arch: "" is not one of amd64, arm64/);
   assert.match(failureOf("--node", "/usr/bin/node"), /^release: --node: expected ARCH=PATH/);
+});
+
+test("--qualified rejects sources that have not passed the qualification", (t) => {
+  // The checkout itself may be qualified, so Git reads another repository.
+  const repository = join(directory, "repository");
+  const settings = ["user.name=Test", "user.email=test@example.com", "commit.gpgsign=false"];
+  execFileSync("git", ["init", "--quiet", repository]);
+  execFileSync("git", [...settings.flatMap((each) => ["-c", each]), "commit", "--allow-empty", "--message=empty"], {
+    cwd: repository,
+  });
+  Object.assign(env, { GIT_DIR: join(repository, ".git"), GIT_WORK_TREE: repository });
+  t.after(() => Object.assign(env, { GIT_DIR: undefined, GIT_WORK_TREE: undefined }));
+  assert.match(failureOf("--qualified"), /does not record that these sources have passed/);
 });
 
 test("an output directory with files is left alone", () => {
