@@ -6,10 +6,9 @@
  * The launcher of a release has already opened the ports that it could recognize (native/launcher/src/client_ports.rs).
  */
 import { closeSync } from "node:fs";
+import type { HostPort } from "../platform/base/index.js";
 import { loadConfig } from "../platform/config/index.js";
 import { reserveTcp } from "../platform/native/index.js";
-
-type Address = Parameters<typeof reserveTcp>[0];
 
 /** Ignores an invalid configuration and ports that cannot be opened. The member repeats both steps, and reports them. */
 export function listenEarly(args: readonly string[], env: NodeJS.ProcessEnv): void {
@@ -24,7 +23,7 @@ export function listenEarly(args: readonly string[], env: NodeJS.ProcessEnv): vo
   for (const address of addresses.values()) reserveTcp(address);
 }
 
-function clientAddresses(args: readonly string[], env: NodeJS.ProcessEnv): Address[] {
+function clientAddresses(args: readonly string[], env: NodeJS.ProcessEnv): HostPort[] {
   // A configuration file may be a pipe, which can be read only once.
   if (env["ETCD_CONFIG_FILE"] || args.some((argument) => /^--?config-file/.test(argument))) return [];
   try {
