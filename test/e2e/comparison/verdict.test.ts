@@ -99,6 +99,8 @@ test("a client may notice the loss of a lease that etcd has also revoked, but no
   assert.deepEqual(worse({ lostLeases: 1, lostLocks: 1 }, { lostLocks: 1 }), []);
   assert.deepEqual(worse({ lostLeases: 1 }, { lostLocks: 1 }), ["lostLeases"]);
   assert.deepEqual(worse({ lostLeases: 1, lostLocks: 1 }, {}), ["lostLeases", "lostLocks"]);
+  const withTwoLeases = { client: { library: "etcd3", members: [0] } } as const;
+  assert.deepEqual(worse({ lostLeases: 1, lostLocks: 1 }, { lostLocks: 1 }, withTwoLeases), ["lostLeases"]);
 });
 
 test("a watch may end in place of one that is silent on etcd, but not the reverse", () => {

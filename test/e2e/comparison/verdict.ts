@@ -96,14 +96,15 @@ function baseline({ schedule, client, measure, etcd }: Case, { outcomes }: Resul
 }
 
 function limitOf(found: Case, etcd: number): number {
-  const { schedule, measure } = found;
+  const { schedule, client, measure } = found;
   if (safetyMeasures.includes(measure)) return 0;
   if (measure.endsWith("Ms")) return allowance.factor * etcd + allowance.ms;
   // A watch that ends with an error is better than one that stops without the client knowing.
   if (measure === "endedWatches")
     return Math.max(etcd, found.etcd.endedWatches + found.etcd.silentWatches - found.ours.silentWatches);
-  // If both servers have revoked the lease, a client that finds out is better off than one that does not.
-  if (measure === "lostLeases") return Math.max(etcd, Math.min(found.ours.lostLocks, found.etcd.lostLocks));
+  // These clients have only the lock's lease. If both servers have revoked it, finding out is better than not knowing.
+  if (measure === "lostLeases" && ["python", "gateway"].includes(client.library))
+    return Math.max(etcd, Math.min(found.ours.lostLocks, found.etcd.lostLocks));
   if (measure !== "failedCalls") return etcd;
   return etcd === 0 ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
 }
