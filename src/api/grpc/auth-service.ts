@@ -178,10 +178,7 @@ export class AuthService implements AuthListener {
     this.#propose(RequestField.Authenticate, message, callId, anonymousCaller);
   }
 
-  #onAuthChanged({ auth, callId, response, login, invalidatedUser }: Change): void {
-    if (!auth.isEnabled) this.#tokens.clear();
-    if (invalidatedUser !== null) this.#tokens.invalidateUser(invalidatedUser);
-    if (login !== null) this.#tokens.loggedIn(login.user, login.token);
+  #onAuthChanged({ auth, callId, response, login }: Change): void {
     if (callId === 0) return;
     if (login === null) return this.#server.replies.respond(callId, response);
     const pending = this.#logins.get(callId);

@@ -50,6 +50,11 @@ async function logIn(client: GrpcClient, name: string): Promise<string | undefin
   return messages[0] && String(messages[0]["token"]);
 }
 
+async function logInAt({ clientPort }: ClusterMember, name: string): Promise<{ token: string }> {
+  const { token } = await callAt(clientPort, "Auth/Authenticate", { name, password: "one" });
+  return { token: String(token) };
+}
+
 /** Returns the auth buckets (state, users and roles) of a member's snapshot. */
 async function authBuckets(client: GrpcClient, token: string | undefined, file: string): Promise<unknown> {
   const { messages } = await call(client, token, "Maintenance/Snapshot", {});
@@ -154,6 +159,26 @@ etcdTest(
   },
 );
 
+test("a member accepts the tokens that were issued while it was down, unless they were revoked", async (t) => {
+  const ours = ourCommand();
+  const cluster = await Cluster.start([ours, ours, ours], ["--bcrypt-cost=4", ...stableLeaderFlags]);
+  t.after(() => cluster.stop());
+  const leader = await cluster.leader();
+  const late = cluster.members.find((member) => member !== leader)!;
+  for (const name of ["root", "former"]) {
+    await leader.call("Auth/UserAdd", { name, password: "one" });
+    await leader.call("Auth/UserGrantRole", { user: name, role: "root" });
+  }
+  await leader.call("Auth/AuthEnable", {});
+  await late.member!.kill();
+  const [root, former] = [await logInAt(leader, "root"), await logInAt(leader, "former")];
+  await callAt(leader.clientPort, "Auth/UserChangePassword", { name: "former", password: "two" }, root);
+  await late.relaunch().ready();
+  const range = { key: base64("a") };
+  await callAt(late.clientPort, "KV/Range", range, root);
+  await assert.rejects(callAt(late.clientPort, "KV/Range", range, former), /invalid auth token/);
+});
+
 test("a member enforces the auth state from a received snapshot, also after --force-new-cluster", async (t) => {
   const ours = ourCommand();
   const flags = ["--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=5", ...stableLeaderFlags];
@@ -163,10 +188,6 @@ test("a member enforces the auth state from a received snapshot, also after --fo
   const late = cluster.members.find((member) => member !== leader)!;
   const change = (path: string, request: JsonObject, headers?: Readonly<Record<string, string>>): Promise<JsonObject> =>
     callAt(leader.clientPort, path, request, headers);
-  const logInAt = async ({ clientPort }: ClusterMember, name: string): Promise<{ token: string }> => {
-    const { token } = await callAt(clientPort, "Auth/Authenticate", { name, password: "one" });
-    return { token: String(token) };
-  };
   const key = base64("a");
   for (const name of ["root", "former"]) await change("Auth/UserAdd", { name, password: "one" });
   await change("Auth/UserGrantRole", { user: "root", role: "root" });
