@@ -1,11 +1,11 @@
 /**
  * A network between real member processes that can delay traffic or block it in one or both directions. A proxy sits in
- * front of each peer port, and identifies the sender by the X-PeerURLs header that members send with each request.
+ * front of each peer port, and identifies the sender by the X-PeerURLs header that members send with Raft messages.
  * Blocked data is not lost: it is delivered once the link is restored, as TCP retransmission would do.
  */
 import { connect, createServer, type Server, type Socket } from "node:net";
 
-/** A directed link between two members, each identified by its peer URL. */
+/** A directed link between two members, each identified by its peer URL, or by "" if it is unknown. */
 interface Link {
   readonly from: string;
   readonly to: string;
@@ -22,11 +22,11 @@ class Forwarder {
   readonly #source: Socket;
   readonly #target: Socket;
   readonly #network: FaultyNetwork;
-  readonly #link: Link | null;
+  readonly #link: () => Link;
   #bytes = 0;
   #timer: NodeJS.Timeout | null = null;
 
-  constructor(source: Socket, target: Socket, network: FaultyNetwork, link: Link | null) {
+  constructor(source: Socket, target: Socket, network: FaultyNetwork, link: () => Link) {
     this.#source = source;
     this.#target = target;
     this.#network = network;
@@ -45,7 +45,7 @@ class Forwarder {
 
   /** Forwards the chunks that are due, unless the link is cut. */
   pump(): void {
-    const isOpen = this.#link === null || !this.#network.isCut(this.#link);
+    const isOpen = !this.#network.isCut(this.#link);
     while (isOpen && !this.#target.writableNeedDrain && this.#waiting.length > 0) {
       const [{ bytes, dueMs }] = this.#waiting as [{ bytes: Buffer | null; dueMs: number }];
       const waitMs = dueMs - performance.now();
@@ -71,6 +71,8 @@ export class FaultyNetwork {
    * Delay added to every chunk. It also applies to connections that do not identify their sender, such as peer probes.
    */
   delayMs = 0;
+  /** Returns the peer URL of the sender of a connection without X-PeerURLs. If that is "", it passes every partition. */
+  senderOf: (senderPort: number, proxyPort: number) => string = () => "";
   /** Proxies by peer URL. */
   readonly #proxies = new Map<
     string,
@@ -116,7 +118,10 @@ export class FaultyNetwork {
     for (const forwarder of this.#forwarders) forwarder.pump();
   }
 
-  isCut({ from, to }: Link): boolean {
+  /** Calls `link` only during a partition, because identifying a sender can be slow. */
+  isCut(link: () => Link): boolean {
+    if (this.#cuts.size === 0) return false;
+    const { from, to } = link();
     return this.#cuts.has(`${from} ${to}`);
   }
 
@@ -139,9 +144,10 @@ export class FaultyNetwork {
       head = Buffer.concat([head, bytes]);
       if (!head.includes("\r\n\r\n") && head.length < headBytesMax) return;
       client.off("data", onHead);
-      const [, from] = /\r\nx-peerurls: *([^,\r]+)/i.exec(head.toString("latin1")) ?? [];
-      const toMember = new Forwarder(client, member, this, from === undefined ? null : { from, to });
-      const toClient = new Forwarder(member, client, this, from === undefined ? null : { from: to, to: from });
+      let [, sender] = /\r\nx-peerurls: *([^,\r]+)/i.exec(head.toString("latin1")) ?? [];
+      const from = (): string => (sender ??= this.senderOf(client.remotePort ?? 0, client.localPort ?? 0));
+      const toMember = new Forwarder(client, member, this, () => ({ from: from(), to }));
+      const toClient = new Forwarder(member, client, this, () => ({ from: to, to: from() }));
       for (const forwarder of [toMember, toClient]) this.#forwarders.add(forwarder);
       // Keep a forwarder until its target closes, because it may still have a blocked close to deliver.
       member.once("close", () => this.#forwarders.delete(toMember));

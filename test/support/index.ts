@@ -63,7 +63,7 @@ export { installWithoutOptional } from "./plain-install.js";
 export { nodeBinDir, nodeVersions } from "./node-cache.js";
 export { npmTools } from "./npm-cache.js";
 export { npmEnvironment } from "./npm-environment.js";
-export { anonymousMemoryBytes, sleepCount, socketCount } from "./process-stats.js";
+export { anonymousMemoryBytes, connectionOwner, sleepCount, socketCount } from "./process-stats.js";
 export { pythonWith } from "./python-cache.js";
 export { Prng } from "./prng.js";
 export { ourBinaries, ourBinDir, sourceBinaries } from "./programs.js";

@@ -1,5 +1,5 @@
 /** Reads statistics about another process from /proc. */
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 
 /**
  * Returns the process's resident anonymous memory, in bytes. File-backed pages are excluded, because the kernel loads
@@ -10,18 +10,33 @@ export const anonymousMemoryBytes = (pid: number): number => {
   return Number(/^RssAnon:\s+(\d+) kB$/m.exec(status)?.[1]) * 1024;
 };
 
-/** Returns the number of open sockets. A socket that closes during the count is skipped. */
-export const socketCount = (pid: number): number => {
+/** Returns the open sockets, as "socket:[INODE]". A socket that closes during the call is skipped. */
+function socketsOf(pid: number): string[] {
   const dir = `/proc/${pid}/fd`;
-  const isSocket = (name: string): boolean => {
+  const targetOf = (name: string): string => {
     try {
-      return readlinkSync(`${dir}/${name}`).startsWith("socket:");
+      return readlinkSync(`${dir}/${name}`);
     } catch {
-      return false;
+      return "";
     }
   };
-  return readdirSync(dir).filter(isSocket).length;
-};
+  return readdirSync(dir)
+    .map(targetOf)
+    .filter((target) => target.startsWith("socket:"));
+}
+
+export const socketCount = (pid: number): number => socketsOf(pid).length;
+
+/** Returns which of the processes has the TCP connection over IPv4 from `localPort` to `remotePort`. */
+export function connectionOwner(pids: readonly number[], localPort: number, remotePort: number): number | undefined {
+  const portOf = (address = ""): number => parseInt(address.slice(-4), 16);
+  const sockets = readFileSync("/proc/net/tcp", "latin1")
+    .split("\n")
+    .map((line) => line.trim().split(/ +/))
+    .filter(([, local, remote]) => portOf(local) === localPort && portOf(remote) === remotePort)
+    .map((fields) => `socket:[${fields[9]}]`);
+  return pids.find((pid) => existsSync(`/proc/${pid}`) && socketsOf(pid).some((each) => sockets.includes(each)));
+}
 
 /**
  * Returns how many times a thread has blocked (voluntary context switches). A busy-polling thread never does, however

@@ -1,7 +1,14 @@
 /** A cluster of three in which one member's disk or network can be made slow, stalled or partitioned. */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { base64, FaultyNetwork, type Cluster, type ClusterMember, type JsonObject } from "../../support/index.js";
+import {
+  base64,
+  connectionOwner,
+  FaultyNetwork,
+  type Cluster,
+  type ClusterMember,
+  type JsonObject,
+} from "../../support/index.js";
 import { VolatileCluster } from "../power-loss/volatile-cluster.js";
 import type { DiskSettings } from "../power-loss/volatile-disk.js";
 
@@ -64,6 +71,12 @@ export class SickCluster {
     this.cluster = machines.cluster;
     this.#machines = machines;
     this.#network = network;
+    // etcd forwards lease calls without naming itself.
+    network.senderOf = (...ports) => {
+      const urls = new Map(this.cluster.members.map(({ member, peerUrl }) => [member?.pid ?? 0, peerUrl]));
+      const pid = connectionOwner([...urls.keys()], ...ports);
+      return pid === undefined ? "" : urls.get(pid)!;
+    };
   }
 
   static async start(
