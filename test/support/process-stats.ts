@@ -27,15 +27,23 @@ function socketsOf(pid: number): string[] {
 
 export const socketCount = (pid: number): number => socketsOf(pid).length;
 
+/** The last contents of /proc/net/tcp, which takes tens of milliseconds to read. */
+let tcpTable = "";
+
 /** Returns which of the processes has the TCP connection over IPv4 from `localPort` to `remotePort`. */
 export function connectionOwner(pids: readonly number[], localPort: number, remotePort: number): number | undefined {
-  const portOf = (address = ""): number => parseInt(address.slice(-4), 16);
-  const sockets = readFileSync("/proc/net/tcp", "latin1")
-    .split("\n")
-    .map((line) => line.trim().split(/ +/))
-    .filter(([, local, remote]) => portOf(local) === localPort && portOf(remote) === remotePort)
-    .map((fields) => `socket:[${fields[9]}]`);
-  return pids.find((pid) => existsSync(`/proc/${pid}`) && socketsOf(pid).some((each) => sockets.includes(each)));
+  const hex = (port: number): string => port.toString(16).toUpperCase().padStart(4, "0");
+  // The inode is the seventh field after the two addresses.
+  const row = new RegExp(`:${hex(localPort)} \\w+:${hex(remotePort)}(?: +\\S+){6} +(\\d+)`);
+  const findOwner = (): number | undefined => {
+    const inode = row.exec(tcpTable)?.[1];
+    if (inode === undefined) return undefined;
+    return pids.find((pid) => existsSync(`/proc/${pid}`) && socketsOf(pid).includes(`socket:[${inode}]`));
+  };
+  const owner = findOwner();
+  if (owner !== undefined) return owner;
+  tcpTable = readFileSync("/proc/net/tcp", "latin1");
+  return findOwner();
 }
 
 /**
