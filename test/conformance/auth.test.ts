@@ -120,6 +120,11 @@ class Pair {
     this.both = both;
   }
 
+  /** After a crash, a server knows only the tokens of the logins that it replays, which depends on its last commit. */
+  invalidateTokens(): void {
+    for (const name of this.#tokens.keys()) this.#tokens.set(name, this.#tokens.get(invalidTokenUser)!);
+  }
+
   async logIn(name: string, password: string): Promise<void> {
     const [etcd, ours] = (await Promise.all(
       this.both.sides.map((side) => side.call("Auth", "Authenticate", { name, password })),
@@ -368,6 +373,7 @@ test("random users, roles and calls are authorized as in etcd and get the same r
   const before = async (step: number): Promise<void> => {
     if (step !== Math.floor(operations / 2)) return;
     await Promise.all(both.sides.map((side) => side.restart({ hasAuth: true })));
+    pair.invalidateTokens();
     for (const name of users) await pair.logIn(name, "one");
   };
   const denied = await compareCalls(pair, new Prng(seed), { steps: operations, before });

@@ -159,7 +159,7 @@ etcdTest(
   },
 );
 
-test("a member accepts the tokens that were issued while it was down, unless they were revoked", async (t) => {
+test("a restarted member accepts only the valid tokens that were issued while it was down", async (t) => {
   const ours = ourCommand();
   const cluster = await Cluster.start([ours, ours, ours], ["--bcrypt-cost=4", ...stableLeaderFlags]);
   t.after(() => cluster.stop());
@@ -170,13 +170,15 @@ test("a member accepts the tokens that were issued while it was down, unless the
     await leader.call("Auth/UserGrantRole", { user: name, role: "root" });
   }
   await leader.call("Auth/AuthEnable", {});
-  await late.member!.kill();
+  const beforeStop = await logInAt(late, "root");
+  await late.member!.stop();
   const [root, former] = [await logInAt(leader, "root"), await logInAt(leader, "former")];
   await callAt(leader.clientPort, "Auth/UserChangePassword", { name: "former", password: "two" }, root);
   await late.relaunch().ready();
   const range = { key: base64("a") };
   await callAt(late.clientPort, "KV/Range", range, root);
-  await assert.rejects(callAt(late.clientPort, "KV/Range", range, former), /invalid auth token/);
+  for (const token of [beforeStop, former])
+    await assert.rejects(callAt(late.clientPort, "KV/Range", range, token), /invalid auth token/);
 });
 
 test("a member enforces the auth state from a received snapshot, also after --force-new-cluster", async (t) => {
