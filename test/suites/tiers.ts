@@ -33,6 +33,7 @@ export const extendedFiles: readonly string[] = [
     "replace",
     "replace-zones",
     "rolling-upgrades",
+    "sick-cluster",
     "switch-binaries",
   ]),
   ...inDirectory("test/e2e/alone", ["concurrent-auth", "robustness", "watch-delay"]),
