@@ -96,6 +96,7 @@ test("a snapshot replaces all in-memory state, and later entries apply on top of
     downgrade: { enabled: false, targetVersion: "" },
     alarms: follower.alarms.all,
     auth: { isEnabled: false, revision: 1 },
+    invalidatedUsers: [],
     tenants: { settings: [], changedIndex: 0 },
   });
   const rejectedPut = { key: bytes("new"), value: bytes("y") };

@@ -98,6 +98,7 @@ export class SnapshotInstaller {
 
   #adopt(state: InstalledState): void {
     const { store, leases, membership, alarms, auth, tenants, applier, watches, backend, post } = this.#options;
+    const invalidatedUsers = auth.usersInvalidatedIn(state.auth);
     store.adopt(state.store);
     leases.adopt(state.leases);
     membership.adopt(state.membership);
@@ -116,6 +117,7 @@ export class SnapshotInstaller {
       downgrade: membership.downgrade,
       alarms: alarms.all,
       auth: auth.state,
+      invalidatedUsers,
       tenants: tenants.state,
     });
   }

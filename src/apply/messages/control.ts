@@ -224,6 +224,8 @@ export type FromApply =
       readonly downgrade: DowngradeInfo;
       readonly alarms: readonly ActiveAlarm[];
       readonly auth: AuthState;
+      /** The users whose tokens must be invalidated. */
+      readonly invalidatedUsers: readonly string[];
       readonly tenants: TenantState;
     }
   /** The tenant settings have changed. The main thread responds to the call, unless `callId` is 0. */

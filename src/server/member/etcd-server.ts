@@ -224,14 +224,16 @@ export class EtcdServer {
 
   #onApplyEvent(event: ApplyEvent): void {
     if (event.type === "defragmenting" || event.type === "defragmented") return this.defragmentations.onEvent(event);
-    if (event.type === "auth") this.#updateTokens(event);
+    if (event.type === "auth" || event.type === "installed") this.#updateTokens(event);
     if (!this.#isClosingWal) this.core.onApplyEvent(event);
     if (event.type === "installed") void this.#storage.peerSnapshots.dropUpTo(event.index);
   }
 
   /** This cannot be left to the API, which starts after the member has applied the logins that it missed while down. */
-  #updateTokens({ auth, login, invalidatedUser }: Extract<ApplyEvent, { type: "auth" }>): void {
-    if (!auth.isEnabled) this.tokens.clear();
+  #updateTokens(event: Extract<ApplyEvent, { type: "auth" | "installed" }>): void {
+    if (!event.auth.isEnabled) this.tokens.clear();
+    if (event.type === "installed") return event.invalidatedUsers.forEach((user) => this.tokens.invalidateUser(user));
+    const { login, invalidatedUser } = event;
     if (invalidatedUser !== null) this.tokens.invalidateUser(invalidatedUser);
     if (login !== null) this.tokens.loggedIn(login.user, login.token);
   }

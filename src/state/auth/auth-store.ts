@@ -169,6 +169,14 @@ export class AuthStore {
     this.#revision = revision === undefined ? firstRevision : Number(Buffer.from(revision).readBigUInt64BE());
   }
 
+  /** Returns the users that `later` no longer has, or has with another password. */
+  usersInvalidatedIn(later: AuthStore): string[] {
+    return [...this.#users].flatMap(([name, { password }]) => {
+      const user = later.#users.get(name);
+      return user !== undefined && Buffer.compare(user.password, password) === 0 ? [] : name;
+    });
+  }
+
   /** Replaces this store's state with that of `other`, which was loaded from a snapshot. */
   adopt(other: AuthStore): void {
     this.#users = other.#users;

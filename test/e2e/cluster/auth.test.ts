@@ -16,6 +16,7 @@ import {
   decodeMessage,
   encodeMessage,
   etcdTest,
+  FaultyNetwork,
   GrpcClient,
   ourCommand,
   Prng,
@@ -23,6 +24,7 @@ import {
   stableLeaderFlags,
   temporaryDir,
   test,
+  until,
   type ClusterMember,
   type JsonObject,
 } from "../../support/index.js";
@@ -179,6 +181,40 @@ test("a restarted member accepts only the valid tokens that were issued while it
   await callAt(late.clientPort, "KV/Range", range, root);
   for (const token of [beforeStop, former])
     await assert.rejects(callAt(late.clientPort, "KV/Range", range, token), /invalid auth token/);
+});
+
+test("a received snapshot invalidates the tokens of deleted users and of changed passwords", async (t) => {
+  const [ours, network] = [ourCommand(), new FaultyNetwork()];
+  const flags = ["--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=5", ...stableLeaderFlags];
+  const cluster = await Cluster.start([ours, ours, ours], flags, { network });
+  t.after(() => cluster.stop());
+  const leader = await cluster.leader();
+  const late = cluster.members.find((member) => member !== leader)!;
+  for (const name of ["root", "changed", "deleted"]) {
+    await leader.call("Auth/UserAdd", { name, password: "one" });
+    await leader.call("Auth/UserGrantRole", { user: name, role: "root" });
+  }
+  await late.call("Auth/AuthEnable", {});
+  const root = await logInAt(late, "root");
+  const revoked = [await logInAt(late, "changed"), await logInAt(late, "deleted")];
+
+  for (const { peerUrl } of cluster.members) {
+    network.cut(late.peerUrl, peerUrl);
+    network.cut(peerUrl, late.peerUrl);
+  }
+  const key = base64("a");
+  await callAt(leader.clientPort, "Auth/UserChangePassword", { name: "changed", password: "two" }, root);
+  await callAt(leader.clientPort, "Auth/UserDelete", { name: "deleted" }, root);
+  for (let i = 0; i < 200; i++) await callAt(leader.clientPort, "KV/Put", { key }, root);
+  const isTruncation = (line: string): boolean => Number(/"snapshot-index":(\d+)/.exec(line)?.[1]) > 100;
+  await until(() => leader.member!.log.some(isTruncation), "the leader truncates its log");
+  // Closing the connections discards the entries that the partition has held back.
+  await network.refuseConnections(leader.peerUrl, () => network.refuseConnections(late.peerUrl, async () => {}));
+  network.heal();
+  await late.member!.waitForLog("applied snapshot");
+  await callAt(late.clientPort, "KV/Range", { key }, root);
+  for (const token of revoked)
+    await assert.rejects(callAt(late.clientPort, "KV/Range", { key }, token), /invalid auth token/);
 });
 
 test("a member enforces the auth state from a received snapshot, also after --force-new-cluster", async (t) => {
