@@ -398,6 +398,8 @@ test("restores across a gap that a deposed leader has filled, although no reques
   let reads = 0;
   cluster.store.before = (call, name) => assert.ok(call !== "read" || name !== holder || ++reads === 1, "timed out");
   assert.deepEqual((await restore(cluster.store)).unusable, [holder]);
+  reads = 0;
+  assert.match(await errorsOf(cluster.store), /timed out/);
 });
 
 test("a restore passes over a clone's snapshot, and verification names it", async () => {

@@ -78,8 +78,11 @@ async function checkFiles(
       snapshots.push(decodedFile(snapshot, await checkSnapshot(history, snapshot, store.read(snapshot.name))));
     });
   }
-  // An unreadable file is reported by its own check.
-  const readEarlier = (log: StoredLog): Promise<DecodedFile | null> => readLog(store, log).catch(() => null);
+  const readEarlier = (log: StoredLog): Promise<DecodedFile | null> =>
+    readLog(store, log).catch((error: Error) => {
+      results.set(log.name, results.get(log.name) ?? error);
+      return null;
+    });
   let adjacent: DecodedFile[] = [];
   for (const log of history.logs) {
     adjacent = adjacent.filter(({ index }) => index >= log.firstIndex - 1);
