@@ -1,4 +1,4 @@
-/** Runs a schedule once. Both clusters start their faults together, so that a busy machine affects them alike. */
+/** Runs a schedule once against each server. */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -27,9 +27,9 @@ async function within(msMax: number, condition: () => boolean | Promise<boolean>
   for (const endMs = performance.now() + msMax; !(await condition()) && performance.now() < endMs;) await delay(200);
 }
 
-/** Runs a phase on each deployment. It waits for both even if one fails, so that nothing starts after the cleanup. */
-async function onEach<T>(both: readonly Deployment[], phase: (each: Deployment) => Promise<T>): Promise<T[]> {
-  const started = both.map(phase);
+/** Runs a phase on each deployment. It waits for all even if one fails, so that nothing starts after the cleanup. */
+async function onEach<T>(all: readonly Deployment[], phase: (each: Deployment) => Promise<T>): Promise<T[]> {
+  const started = all.map(phase);
   await Promise.allSettled(started);
   return Promise.all(started);
 }
@@ -69,40 +69,63 @@ async function measure(schedule: Schedule, deployment: Deployment, stopLoad: () 
 }
 
 /** Runs the faults under load. If the start was disturbed, it injects none and returns the reasons. */
-async function runLoad(schedule: Schedule, both: readonly Deployment[]): Promise<Run | string> {
-  const stops = new Map(both.map((each) => [each, startLoad(schedule, each)]));
+async function runLoad(schedule: Schedule, all: readonly Deployment[]): Promise<Result[] | string> {
+  const stops = new Map(all.map((each) => [each, startLoad(schedule, each)]));
   try {
     await delay(warmUpMs);
-    const problems = (await onEach(both, (each) => each.begin())).flat();
+    const problems = (await onEach(all, (each) => each.begin())).flat();
     if (problems.length > 0) return problems.join("; ");
-    const results = await onEach(both, (each) => measure(schedule, each, stops.get(each)!));
-    return { ours: results[0]!, etcd: results[1]! };
+    return await onEach(all, (each) => measure(schedule, each, stops.get(each)!));
   } finally {
     for (const stop of stops.values()) stop();
   }
 }
 
-/** Returns a description instead if the machine has disturbed the run. The members' log output goes to `logDirectory`. */
-export async function runSchedule(
+/** Starts the faults of these servers' clusters together, so that a busy machine affects them alike. */
+async function runTogether(
+  servers: readonly (keyof Run)[],
   schedule: Schedule,
   { etcd, adapters }: Programs,
   logDirectory?: string,
-): Promise<Run | string> {
-  const both = (["ours", "etcd"] as const).map((server) => new Deployment(server, schedule, etcd));
+): Promise<Result[] | string> {
+  const all = servers.map((server) => new Deployment(server, schedule, etcd));
   try {
-    await onEach(both, (each) => each.startMembers());
+    await onEach(all, (each) => each.startMembers());
     // An adapter exits if one of its first calls times out.
-    const started = await onEach(both, (each) => each.startClients(adapters)).catch((error: Error) => error.message);
-    if (typeof started === "string") return started;
-    const run = await runLoad(schedule, both);
-    if (typeof run === "string") return run;
-    const isOverloaded = isDrainOnly(schedule) && run.etcd.outcomes.some(({ failedCalls }) => failedCalls > 0);
-    return isOverloaded && !hasWrongResult(run.ours) ? "calls failed on etcd, which had no fault" : run;
+    const started = await onEach(all, (each) => each.startClients(adapters)).catch((error: Error) => error.message);
+    return typeof started === "string" ? started : await runLoad(schedule, all);
   } finally {
-    await onEach(both, (each) => each.stop());
+    await onEach(all, (each) => each.stop());
     if (logDirectory !== undefined) {
       await mkdir(logDirectory, { recursive: true });
-      await onEach(both, (each) => writeFile(join(logDirectory, `${each.server}.log`), each.logOutput));
+      await onEach(all, (each) => writeFile(join(logDirectory, `${each.server}.log`), each.logOutput));
     }
   }
+}
+
+/**
+ * Returns the servers that run together in each turn. A restart is bound by CPU time, so during large writes its
+ * duration would depend on the load from the other server's cluster. etcd goes first, so that a disturbed start never
+ * discards a result of etcd-ts.
+ */
+function turnsOf({ faults }: Schedule): (keyof Run)[][] {
+  const kinds = faults.map(({ kind }) => kind);
+  return kinds.includes("restart") && kinds.includes("burst") ? [["etcd"], ["ours"]] : [["etcd", "ours"]];
+}
+
+/** Returns a description instead if the machine has disturbed the run. The members' log output goes to `logDirectory`. */
+export async function runSchedule(
+  schedule: Schedule,
+  programs: Programs,
+  logDirectory?: string,
+): Promise<Run | string> {
+  const results: Result[] = [];
+  for (const servers of turnsOf(schedule)) {
+    const turn = await runTogether(servers, schedule, programs, logDirectory);
+    if (typeof turn === "string") return turn;
+    results.push(...turn);
+  }
+  const run = { etcd: results[0]!, ours: results[1]! };
+  const isOverloaded = isDrainOnly(schedule) && run.etcd.outcomes.some(({ failedCalls }) => failedCalls > 0);
+  return isOverloaded && !hasWrongResult(run.ours) ? "calls failed on etcd, which had no fault" : run;
 }
