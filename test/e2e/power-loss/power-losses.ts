@@ -53,6 +53,13 @@ const stalledDisk: DiskSettings = { syncMsMin: 200, syncMsMax: 300 };
 /** Granting a lease is a write that leaves the checked history alone. */
 const lease = { TTL: "3600" };
 const logLinesShown = 25;
+/** Logged at each truncation of the Raft log. */
+const truncated = "saved snapshot to disk";
+const truncationsAwaited = 3;
+
+function timesLogged({ member }: ClusterMember, message: string): number {
+  return member!.log.filter((line) => line.includes(message)).length;
+}
 
 class PowerLossInjector {
   readonly stats: Record<string, number> = {};
@@ -133,11 +140,16 @@ class PowerLossInjector {
   /** Runs `cause`, and waits until the disk has lost power, up to `skipMax` operations after one that matches `at`. */
   async #failAt(member: ClusterMember, at: RegExp, skipMax: number, cause?: () => void): Promise<void> {
     const disk = this.#machines.diskOf(member);
-    // Around a change of the database, the steady writes to the WAL do not count.
-    const counted = /db|rebuild/.test(at.source) ? /\/snap\// : /./;
-    await disk.arm({ at, counted, skip: this.#prng.below(skipMax + 1), survival: this.#survival() });
+    await this.#arm(member, at, skipMax);
     cause?.();
     await this.#machines.until(() => disk.loss !== null, `${member.name} reaches ${at.source}`);
+  }
+
+  #arm(member: ClusterMember, at: RegExp, skipMax: number): Promise<void> {
+    // Around a change of the database, the steady writes to the WAL do not count.
+    const counted = /db|rebuild/.test(at.source) ? /\/snap\// : /./;
+    const skip = this.#prng.below(skipMax + 1);
+    return this.#machines.diskOf(member).arm({ at, counted, skip, survival: this.#survival() });
   }
 
   /** Retries for as long as the process runs, because a member that has just restarted may reject the call. */
@@ -198,20 +210,31 @@ class PowerLossInjector {
   }
 
   async #failDuringSnapshot(member: ClusterMember): Promise<void> {
-    await this.#cutPower(member);
-    await this.writes(20);
-    // Any of the other members may be the leader when this one returns.
-    const others = this.#machines.cluster.members.filter((each) => each !== member);
-    await Promise.all(others.map((each) => this.#truncatesLog(each)));
-    const at = this.#prng.pick([/^rename .*\.snap\.db$/, /^create .*\.rebuild$/, /^rename .*\/db$/]);
-    await this.#failAt(member, at, 8, () => this.#machines.launch());
+    const machines = this.#machines;
+    const disk = machines.diskOf(member);
+    // A received LMDB file is linked as db.rebuild. A bbolt file is converted, and the result is renamed.
+    const at = this.#prng.pick([/^rename .*\.snap\.db$/, /^(create|rename) .*\.rebuild$/, /^rename .*\/db$/]);
+    // An attempt fails if the leader has retained its log, as it does for a member that recently needed a snapshot.
+    const followsLog = (): boolean =>
+      timesLogged(member, truncated) >= truncationsAwaited && timesLogged(member, "receiving database snapshot") === 0;
+    const attempt = async (): Promise<boolean> => {
+      await this.#cutPower(member);
+      await this.writes(20);
+      // Any of the other members may be the leader when this one returns.
+      const others = machines.cluster.members.filter((each) => each !== member);
+      await Promise.all(others.map((each) => this.#truncatesLog(each)));
+      await this.#arm(member, at, 8);
+      machines.launch();
+      await machines.until(() => disk.loss !== null || followsLog(), `${member.name} reaches ${at.source}`);
+      return disk.loss !== null;
+    };
+    await machines.until(attempt, `${member.name} needs a snapshot`);
   }
 
   /** Waits until the member relies on its database, instead of its WAL, for entries that are written from now on. */
-  #truncatesLog({ name, member }: ClusterMember): Promise<void> {
-    const count = (): number => member!.log.filter((line) => line.includes("saved snapshot to disk")).length;
-    const goal = count() + 3;
-    return this.#machines.until(() => count() >= goal, `${name} truncates its Raft log`);
+  #truncatesLog(member: ClusterMember): Promise<void> {
+    const goal = timesLogged(member, truncated) + truncationsAwaited;
+    return this.#machines.until(() => timesLogged(member, truncated) >= goal, `${member.name} truncates its Raft log`);
   }
 
   async #cutPower(member: ClusterMember): Promise<void> {
