@@ -16,7 +16,7 @@ class Harness {
   readonly service: HealthService;
   readonly #defragmentations: Defragmentations;
 
-  constructor(stopsOnDefragment: boolean) {
+  constructor(stopsOnDefragment: boolean, { isDefragmenting = false } = {}) {
     const recordStatus = (callId: number, message: Uint8Array): void => {
       // Ignore the response to the Defragment call itself.
       if (callId === 0) return;
@@ -31,6 +31,7 @@ class Harness {
     // The fake has only the methods that the service uses.
     const replies = { respond: recordStatus, message, flush: () => {} } as unknown as Replies;
     this.#defragmentations = new Defragmentations(replies);
+    if (isDefragmenting) this.defragmenting(true);
     this.service = new HealthService(
       { clock: systemClock, replies, defragmentations: this.#defragmentations },
       { stopsOnDefragment, logger: silentLogger },
@@ -75,6 +76,14 @@ test("with the feature gate, reports NOT_SERVING during defragmentation and noti
     5: [notServing, serving],
     6: [serving],
   });
+});
+
+test("reports a defragmentation that began before the service started", () => {
+  const harness = new Harness(true, { isDefragmenting: true });
+  harness.call("check", 1);
+  harness.defragmenting(false);
+  harness.call("check", 2);
+  assert.deepEqual(Object.fromEntries(harness.sent), { 1: [notServing], 2: [serving] });
 });
 
 test("buffers one message for a client that does not read, then sends the current status", () => {

@@ -59,9 +59,10 @@ export class HealthService implements DefragmentListener {
   constructor({ clock, replies, defragmentations }: HealthOwner, options: HealthOptions) {
     this.#clock = clock;
     this.#replies = replies;
-    defragmentations.subscribe(this);
     this.#options = options;
     this.#logServing();
+    defragmentations.subscribe(this);
+    if (defragmentations.isActive) this.defragmenting(true);
   }
 
   /** Called when the client has consumed the last message. */
