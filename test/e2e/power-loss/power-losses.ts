@@ -53,12 +53,11 @@ const stalledDisk: DiskSettings = { syncMsMin: 200, syncMsMax: 300 };
 /** Granting a lease is a write that leaves the checked history alone. */
 const lease = { TTL: "3600" };
 const logLinesShown = 25;
-/** Logged at each truncation of the Raft log. */
-const truncated = "saved snapshot to disk";
 const truncationsAwaited = 3;
 
-function timesLogged({ member }: ClusterMember, message: string): number {
-  return member!.log.filter((line) => line.includes(message)).length;
+/** Returns how often the member's current process has truncated its Raft log. */
+function truncationsOf({ member }: ClusterMember): number {
+  return member!.log.filter((line) => line.includes("saved snapshot to disk")).length;
 }
 
 class PowerLossInjector {
@@ -212,11 +211,10 @@ class PowerLossInjector {
   async #failDuringSnapshot(member: ClusterMember): Promise<void> {
     const machines = this.#machines;
     const disk = machines.diskOf(member);
-    // A received LMDB file is linked as db.rebuild. A bbolt file is converted, and the result is renamed.
+    // A received LMDB file is linked as db.rebuild. For a bbolt file, a new database is renamed to that path.
     const at = this.#prng.pick([/^rename .*\.snap\.db$/, /^(create|rename) .*\.rebuild$/, /^rename .*\/db$/]);
     // An attempt fails if the leader has retained its log, as it does for a member that recently needed a snapshot.
-    const followsLog = (): boolean =>
-      timesLogged(member, truncated) >= truncationsAwaited && timesLogged(member, "receiving database snapshot") === 0;
+    const followsLog = (): boolean => truncationsOf(member) >= truncationsAwaited;
     const attempt = async (): Promise<boolean> => {
       await this.#cutPower(member);
       await this.writes(20);
@@ -233,8 +231,8 @@ class PowerLossInjector {
 
   /** Waits until the member relies on its database, instead of its WAL, for entries that are written from now on. */
   #truncatesLog(member: ClusterMember): Promise<void> {
-    const goal = timesLogged(member, truncated) + truncationsAwaited;
-    return this.#machines.until(() => timesLogged(member, truncated) >= goal, `${member.name} truncates its Raft log`);
+    const goal = truncationsOf(member) + truncationsAwaited;
+    return this.#machines.until(() => truncationsOf(member) >= goal, `${member.name} truncates its Raft log`);
   }
 
   async #cutPower(member: ClusterMember): Promise<void> {
