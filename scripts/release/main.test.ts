@@ -1,20 +1,22 @@
-/** Tests that `npm run release` rejects bad input before it builds anything. */
+/** Tests the options of `npm run release`, which must reject bad input before it builds anything. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { readdirSync, rmSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { createTemporaryDir } from "../../src/platform/base/temporary-dir.test-support.js";
 import { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
 import { architectures, isHost } from "./architectures.js";
-import { writeFile } from "./host.js";
+import { commitAll } from "./git.test-support.js";
+import { root, writeFile } from "./host.js";
 import { defaultNodeVersion } from "./node-runtime.js";
+import { passedLine, readCheckout, summaryPath } from "./qualification.js";
 
 const directory = createTemporaryDir();
 const output = join(directory, "output");
 const [mirror, cache] = [join(directory, "mirror"), join(directory, "cache")];
-const env: NodeJS.ProcessEnv = { ...process.env, NODEJS_ORG_MIRROR: pathToFileURL(mirror).href, XDG_CACHE_HOME: cache };
+const env = { ...process.env, NODEJS_ORG_MIRROR: pathToFileURL(mirror).href, XDG_CACHE_HOME: cache };
 const host = architectures.find(isHost)!;
 after(() => rmSync(directory, { recursive: true }));
 
@@ -35,17 +37,23 @@ test("unknown options, artifacts and architectures are rejected", () => {
   assert.match(failureOf("--node", "/usr/bin/node"), /^release: --node: expected ARCH=PATH/);
 });
 
-test("--qualified rejects sources that have not passed the qualification", (t) => {
-  // The checkout itself may be qualified, so Git reads another repository.
-  const repository = join(directory, "repository");
-  const settings = ["user.name=Test", "user.email=test@example.com", "commit.gpgsign=false"];
-  execFileSync("git", ["init", "--quiet", repository]);
-  execFileSync("git", [...settings.flatMap((each) => ["-c", each]), "commit", "--allow-empty", "--message=empty"], {
-    cwd: repository,
-  });
-  Object.assign(env, { GIT_DIR: join(repository, ".git"), GIT_WORK_TREE: repository });
-  t.after(() => Object.assign(env, { GIT_DIR: undefined, GIT_WORK_TREE: undefined }));
-  assert.match(failureOf("--qualified"), /does not record that these sources have passed/);
+test("--qualified requires a summary for the sources, and includes it in the release", () => {
+  // The script reads the checkout that contains it, so it runs through the links of another repository.
+  const checkout = join(directory, "checkout");
+  mkdirSync(checkout);
+  for (const name of readdirSync(root)) if (!name.startsWith(".")) symlinkSync(join(root, name), join(checkout, name));
+  commitAll(checkout);
+  const release = join(directory, "qualified");
+  const script = ["--preserve-symlinks", "--preserve-symlinks-main", "dist/scripts/release/main.js"];
+  const args = [...script, "--qualified", "--only=chart", `--output=${release}`];
+  const build = (): unknown => execFileSync(process.execPath, args, { cwd: checkout, stdio: "pipe" });
+  assert.throws(build, /does not record that these sources have passed/);
+
+  const summary = `${passedLine(readCheckout(checkout).sources)}\n`;
+  writeFile(join(checkout, summaryPath), summary);
+  build();
+  assert.equal(readFileSync(join(release, "qualification.md"), "utf8"), summary);
+  assert.match(readFileSync(join(release, "SHA256SUMS"), "utf8"), / qualification\.md$/m);
 });
 
 test("an output directory with files is left alone", () => {
