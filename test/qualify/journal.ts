@@ -1,8 +1,11 @@
 /** Records every attempt at a stage, for all commits. */
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { ReleaseError } from "../../scripts/release/host.js";
 import type { Checkout } from "../../scripts/release/qualification.js";
 import { randomSeed } from "../../src/platform/base/seed.test-support.js";
 import type { SuiteResult } from "../suites/run-suite.js";
+
+const outcomes = ["interrupted", "passed", "failed"] as const;
 
 export interface Attempt extends Checkout {
   readonly stage: string;
@@ -10,11 +13,22 @@ export interface Attempt extends Checkout {
   /** A description of the machine. A run may continue on another one. */
   readonly host: string;
   /** An attempt is recorded as interrupted before it starts. */
-  readonly outcome: "interrupted" | "passed" | "failed";
+  readonly outcome: (typeof outcomes)[number];
   /** The user's reason for repeating a failed stage. */
   readonly reason: string | undefined;
   readonly seconds: number;
   readonly results: readonly SuiteResult[];
+}
+
+function readAttempts(path: string): Attempt[] {
+  const text = readFileSync(path, "utf8");
+  try {
+    const attempts = JSON.parse(text) as Attempt[];
+    if (attempts.every(({ outcome, results }) => outcomes.includes(outcome) && Array.isArray(results))) return attempts;
+  } catch {
+    // The text is not a list of objects.
+  }
+  throw new ReleaseError(`${path} is corrupt; restore it, or delete it to run all stages again`);
 }
 
 export class Journal {
@@ -23,7 +37,7 @@ export class Journal {
 
   constructor(path: string) {
     this.#path = path;
-    this.#attempts = existsSync(path) ? (JSON.parse(readFileSync(path, "utf8")) as Attempt[]) : [];
+    this.#attempts = existsSync(path) ? readAttempts(path) : [];
   }
 
   /** Returns the attempts at a stage with these sources, oldest first. */

@@ -17,14 +17,13 @@ function parse() {
   try {
     return parseArgs({ options: { help: { type: "boolean" }, retry: { type: "string" } }, allowPositionals: true });
   } catch (error) {
-    throw new ReleaseError((error as Error).message);
+    throw new ReleaseError(`${(error as Error).message}\n${usage}`);
   }
 }
 
 async function main(): Promise<void> {
   const { values, positionals } = parse();
   if (values.help === true) return console.log(usage);
-  if (values.retry?.trim() === "") throw new ReleaseError("--retry needs a reason");
   // The table of suites reads it when it is loaded.
   if (process.env["LONG"] !== "1") throw new ReleaseError("LONG=1 is not set; use npm run qualify");
   await nodeBinDir(bundledNodeVersion);

@@ -1,9 +1,9 @@
 /** Tests the table of stages, and the driver with small stages in a temporary repository. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
+import { commitAll } from "../../scripts/release/git.test-support.js";
 import { root, writeFile } from "../../scripts/release/host.js";
 import { requireSummary } from "../../scripts/release/qualification.js";
 import { temporaryDirOf } from "../../src/platform/base/temporary-dir.test-support.js";
@@ -75,7 +75,6 @@ class Project {
 
   constructor(t: TestContext) {
     this.root = temporaryDirOf(t);
-    this.git("init");
     this.commit(".gitignore", ".build");
     this.stages = ["release", "a", "b"].map((name) => ({
       name,
@@ -88,15 +87,9 @@ class Project {
     }));
   }
 
-  git(...args: string[]): void {
-    const settings = ["user.name=Test", "user.email=test@example.com", "commit.gpgsign=false"];
-    execFileSync("git", [...settings.flatMap((each) => ["-c", each]), ...args], { cwd: this.root, stdio: "pipe" });
-  }
-
   commit(path: string, text = ""): void {
     writeFile(join(this.root, path), text);
-    this.git("add", "--all");
-    this.git("commit", "--message=change");
+    commitAll(this.root);
   }
 
   /** The seeds of the stages that the last call of `qualify` ran. */
@@ -187,6 +180,15 @@ describe("the driver", () => {
     await assert.rejects(project.qualify(["c"]), /"c" is not one of release, a, b/);
     project.stages.push({ ...project.stages[2]!, name: "c", needs: ["sh", "no-such-program"] });
     await assert.rejects(project.qualify(["c"]), /install these programs first: no-such-program$/);
+  });
+
+  test("rejects a retry without a reason, and a corrupt journal", async (t) => {
+    const project = new Project(t);
+    for (const reason of [" ", "a"]) await assert.rejects(project.qualify([], reason), /--retry needs a reason/);
+    for (const text of ["", "[{", "{}", "[null]", '[{"outcome":"other","results":[]}]']) {
+      writeFile(join(project.root, ".build", "qualify", "journal.json"), text);
+      await assert.rejects(project.qualify(), /journal\.json is corrupt/);
+    }
   });
 
   test("fails a stage in which a test was skipped", async (t) => {

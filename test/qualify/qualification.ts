@@ -39,14 +39,16 @@ export class Qualification {
    * runs again only with `retryReason`.
    */
   async run(names: readonly string[], retryReason?: string): Promise<boolean> {
+    // In `--retry checks`, the name of the stage has taken the place of the reason.
+    if (retryReason?.trim() === "" || this.#stages.some(({ name }) => name === retryReason))
+      throw new ReleaseError('--retry needs a reason, such as --retry="the disk was full"');
     const pending = this.#select(names).filter(({ name }) => this.#isPending(name));
     const missing = pending.flatMap(({ needs = [] }) => needs).filter((program) => !isInstalled(program));
     if (missing.length > 0) throw new ReleaseError(`install these programs first: ${[...new Set(missing)].join(", ")}`);
     for (const stage of pending) {
       const { name, isSourceOnly = false } = stage;
       const hasFailed = this.#outcomeOf(name) === "failed";
-      if (hasFailed && retryReason === undefined)
-        this.#print(`== ${name} has failed. Commit a fix or, if the machine was the cause, pass --retry=REASON.`);
+      if (hasFailed && retryReason === undefined) this.#printEarlierFailure(name);
       else if (!isSourceOnly && name !== releaseStage && this.#outcomeOf(releaseStage) !== "passed")
         this.#print(`== ${name} cannot run without the release.`);
       else await this.#runStage(stage, hasFailed ? retryReason : undefined);
@@ -81,7 +83,7 @@ export class Qualification {
     const { name, minutes, concurrency = 2 } = stage;
     const seed = this.#journal.nextSeed(name, this.#checkout.sources);
     const suites = suitesOf(stage, this.#stages, { seed, directory: this.#directory });
-    const logPath = join(this.#directory, `${name}-${this.#attemptsAt(name).length + 1}.log`);
+    const logPath = this.#logPath(name, this.#attemptsAt(name).length + 1);
     this.#print(`== ${name}: SEED=${seed}, budget ${minutes} minutes, output in ${logPath}`);
     const startMs = performance.now();
     const results: SuiteResult[] = [];
@@ -114,6 +116,15 @@ export class Qualification {
     if (readCheckout(this.#root).sources !== this.#checkout.sources)
       throw new ReleaseError(`the sources have changed during the stage ${name}`);
     if (results.every(isPass)) this.#journal.replaceLast(attempt("passed"));
+  }
+
+  #logPath(name: string, attempt: number): string {
+    return join(this.#directory, `${name}-${attempt}.log`);
+  }
+
+  #printEarlierFailure(name: string): void {
+    this.#print(`== ${name} has failed; see ${this.#logPath(name, this.#attemptsAt(name).length)}`);
+    this.#print(`Commit a fix or, if the machine was the cause, run: npm run qualify -- --retry="REASON" ${name}`);
   }
 
   #printResult(result: SuiteResult): void {

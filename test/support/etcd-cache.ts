@@ -109,7 +109,7 @@ const tryLock = async (lock: string): Promise<boolean> => {
 export const withLock = async <T>(lock: string, body: () => Promise<T>): Promise<T> => {
   for (let tries = 0; !(await tryLock(lock)); tries++) {
     // Output also tells the runner that this file has not hung.
-    if ((tries * lockPollMs) % 60_000 === 0) progress(`waiting for another build, which holds ${lock}`);
+    if ((tries * lockPollMs) % 60_000 === 0) progress(`waiting for the lock ${lock}`);
     await breakStaleLock(lock);
     await delay(lockPollMs);
   }
