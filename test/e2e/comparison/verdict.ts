@@ -60,6 +60,16 @@ function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, {
   return Math.min(...outcomes.map(({ outageMs }) => outageMs));
 }
 
+/** Returns whether a fault keeps every renewal of a client from the cluster for a whole TTL, on either server. */
+function isCutOffForTtl({ schedule, client: { members } }: Case): boolean {
+  return schedule.faults.some(
+    ({ kind, member, durationMs }) =>
+      (kind === "pause" || kind === "full partition") &&
+      durationMs >= leaseTtlMs &&
+      members.every((each) => each === member),
+  );
+}
+
 /** The differences that docs/migrate.md documents. */
 const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean>> = {
   "a stale member ends a watch that the client does not resume": ({ client, measure, ours, etcd }) => {
@@ -72,6 +82,9 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     found.measure === "lostLeases" &&
     found.ours.lostLocks <= found.etcd.lostLocks &&
     withoutQuorumMs(found, etcd) >= (2 / 3) * leaseTtlMs - 1500,
+  // Such a lease is due to expire. It survives only if an election happens to restart its TTL late enough.
+  "a lease expires after a whole TTL without a renewal": (found) =>
+    ["lostLeases", "lostLocks"].includes(found.measure) && isCutOffForTtl(found),
 };
 
 export const exceptionNames = Object.keys(exceptions);
