@@ -207,6 +207,21 @@ test("forwards held proposals to a new leader and matches the committed entries 
   assert.deepEqual(harness.sentToApply.at(-1)!.callIds, [7]);
 });
 
+test("without a leader, holds a peer's proposals until there is one or their clients have given up", async () => {
+  for (const waitMs of [7000, 7001]) {
+    const harness = new Harness(3);
+    const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: put })];
+    harness.receive("proposal", { from: 3n, entries });
+    harness.core.tick();
+    harness.now += waitMs;
+    harness.receive("heartbeat", { commit: 0 });
+    await nextTurn();
+    harness.core.tick();
+    const forwarded = ofKind("proposal", harness.sent).filter(({ from }) => from === 3n);
+    assert.deepEqual(forwarded, waitMs === 7000 ? [{ kind: "proposal", from: 3n, to: 2n, entries }] : []);
+  }
+});
+
 test("fails proposals lost with an exited leader once the next leader commits an entry", async () => {
   for (const hasExited of [true, false]) {
     const harness = new Harness(3);

@@ -83,7 +83,7 @@ export class MemberCore implements RaftListener {
   readonly #firstElection: FirstElection;
   readonly #pauses: Pauses;
   #leaderChanges = 0;
-  /** Peers' proposals that are held during a leadership transfer, after a pause, or while the disk is full. */
+  /** Peers' proposals that are held during an election or a transfer, after a pause, or while the disk is full. */
   #held: Proposal[] = [];
   /** When each held proposal arrived. */
   readonly #heldSinceMs = new WeakMap<Proposal, number>();
@@ -256,7 +256,8 @@ export class MemberCore implements RaftListener {
         if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) node.receive(message);
       } else if (message.kind === "proposal") {
         const mustWait = this.#pauses.isLeaderInDoubt || (this.isLeader && !this.space.admits(message));
-        if (mustWait || node.receive(message) === "transferring") this.#hold(message);
+        const outcome = mustWait ? null : node.receive(message);
+        if (mustWait || outcome === "transferring" || outcome === "noLeader") this.#hold(message);
       } else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
       else if (message.kind === "timeoutNow") this.priority.chosen();
     }
@@ -266,19 +267,18 @@ export class MemberCore implements RaftListener {
 
   #hold(message: Proposal): void {
     const bytes = message.entries.reduce((sum, batch) => sum + batch.bytes.length, 0);
-    const now = this.#dependencies.nowMs();
-    const sinceMs = this.#heldSinceMs.get(message) ?? now;
-    // After the request timeout, no client waits for the proposal.
-    if (this.#heldBytes + bytes > heldBytesMax || now - sinceMs > requestTimeoutMs(this.#dependencies.config)) return;
-    this.#heldSinceMs.set(message, sinceMs);
+    if (this.#heldBytes + bytes > heldBytesMax) return;
+    if (!this.#heldSinceMs.has(message)) this.#heldSinceMs.set(message, this.#dependencies.nowMs());
     this.#heldBytes += bytes;
     this.#held.push(message);
   }
 
-  /** Resubmits the held proposals once a leader is known. They are held again if it still cannot accept them. */
+  /** Resubmits the held proposals. They are held again if there is still no leader that accepts them. */
   #resubmitHeld(): void {
-    if (this.#held.length === 0 || this.leader === none) return;
-    const held = this.#held;
+    if (this.#held.length === 0) return;
+    // After the request timeout, no client waits for a proposal.
+    const oldestMs = this.#dependencies.nowMs() - requestTimeoutMs(this.#dependencies.config);
+    const held = this.#held.filter((message) => this.#heldSinceMs.get(message)! >= oldestMs);
     this.#held = [];
     this.#heldBytes = 0;
     this.receiveAll(held);
