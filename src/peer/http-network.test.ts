@@ -323,6 +323,43 @@ describe("members on real sockets", () => {
     assert.deepEqual(await renew(), { value: 9 });
   });
 
+  /** Makes the follower send its messages for the leader through the relay. */
+  async function routeThrough(relay: TestMember, leader: TestMember, follower: TestMember): Promise<void> {
+    // One heartbeat shows that the relay works, and the next one says that the direct link is broken.
+    relay.send(heartbeat(leader, follower, 5));
+    await follower.heard(5);
+    const marked = encodeRaftMessage({
+      type: MessageType.Heartbeat,
+      from: leader.memberId,
+      to: follower.memberId,
+      term: 1,
+      reject: true,
+    });
+    const post = request({
+      host,
+      port: follower.port,
+      path: "/raft",
+      headers: etcdHeaders,
+      method: "POST",
+      agent: false,
+    });
+    post.end(marked).on("response", (response) => response.resume());
+    await follower.heard(0);
+  }
+
+  test("tries the direct link while the stream to the relay is closed", async () => {
+    const [leader, follower, relay] = [await start(1n), await start(2n), await start(3n)];
+    follower.network.setMembers([leader.member, relay.member]);
+    relay.network.setMembers([follower.member]);
+    await connected(relay, follower);
+    await routeThrough(relay, leader, follower);
+    await relay.network.close();
+    await follower.exitedIds.until((all) => all.includes(3n));
+    follower.send(message("readRequest", { from: 2n, to: 1n }));
+    assert.doesNotMatch(follower.warnings.join(), /dropped/);
+    await leader.received.until((all) => ofKind("readRequest", all).length === 1);
+  });
+
   test("a change of the route asks for a renewal to be retried, and keeps its late response", async () => {
     const [leader, follower, relay] = [await start(1n), await start(2n), await start(3n)];
     follower.network.setMembers([leader.member, relay.member]);
@@ -334,19 +371,7 @@ describe("members on real sockets", () => {
     leader.handleRequest = (_request, done) => held.add(() => done({ value: 9 } as never));
     follower.network.sendRequest(leader.member, { topic: "renewLease", id: 1n }, (each) => responses.add(each));
     await held.until((all) => all.length === 1);
-    // One heartbeat shows that the relay works, and the next one says that the direct link is broken.
-    relay.send(heartbeat(leader, follower, 5));
-    await follower.heard(5);
-    const marked = encodeRaftMessage({ type: MessageType.Heartbeat, from: 1n, to: 2n, term: 1, reject: true });
-    const post = request({
-      host,
-      port: follower.port,
-      path: "/raft",
-      headers: etcdHeaders,
-      method: "POST",
-      agent: false,
-    });
-    post.end(marked).on("response", (response) => response.resume());
+    await routeThrough(relay, leader, follower);
     await responses.until((all) => all.length === 1);
     held.all[0]!();
     await responses.until((all) => all.length === 2);

@@ -275,13 +275,22 @@ export class RemotePeer {
     return true;
   }
 
+  /**
+   * The current path, or the direct link if the stream to the relay has closed. After a pause or a partition, old
+   * heartbeats can select a relay just before their connection closes.
+   */
+  get #openPath(): Path {
+    const relay = this.#path === null ? undefined : this.#options.peers.get(this.#path);
+    return relay !== undefined && relay.#canRelay ? this.#path : null;
+  }
+
   /** Queues a message on a path. Returns false if it was dropped. */
-  #transmit(message: Message, path = this.#path): boolean {
+  #transmit(message: Message, path = this.#openPath): boolean {
     if (this.#isExcluded) return false;
     const transport = this.#transportFor(message.kind);
     const isSent = path === null ? transport.add(message) : this.#options.peers.get(path)?.forward(message) === true;
     // The other paths only carry heartbeats that test them.
-    if (!isSent && path === this.#path) this.#dropped(message);
+    if (!isSent && path === this.#openPath) this.#dropped(message);
     return isSent;
   }
 
