@@ -54,6 +54,7 @@ export class Deployment {
   #locks: readonly string[] = [];
   #stores: readonly StoreProbe[] = [];
   #revocation: Revocation | undefined;
+  #compactRevision = 0;
   #startMs = 0;
 
   /** `etcd` is the path of etcd's program, which is also the gRPC proxy of both clusters. */
@@ -132,6 +133,9 @@ export class Deployment {
         this.#probes[i] = await this.#startClient(i, commands[i]!);
       }
     });
+    // A watch can resume at the compacted revision, so that must be at least two after the quiet key's.
+    for (let i = 0; i < 2; i++) await until(() => this.write("busy"), `${this.server} accepts writes`);
+    this.#compactRevision = this.#writes.at(-1)!.revision;
   }
 
   /**
@@ -143,7 +147,7 @@ export class Deployment {
       calls.some(({ response, error }) => (response ?? error) !== undefined),
     );
     await until(() => this.#stores.every(({ isReady }) => isReady), `each member of ${this.server} serves its probe`);
-    await this.call("KV/Compact", { revision: String(this.#writes.at(-1)!.revision) });
+    await this.call("KV/Compact", { revision: String(this.#compactRevision) });
     const { leader, header } = await this.call("Maintenance/Status", {}, this.members[this.#schedule.leader]);
     this.#locks = await this.#lockKeys();
     const problems = this.#probes.flatMap(({ history, settings }, i) => {

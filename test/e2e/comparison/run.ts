@@ -10,7 +10,8 @@ import type { Programs } from "./programs.js";
 import type { Schedule } from "./schedule.js";
 import { callIntervalMs, hasWrongResult, isDrainOnly, type Result, type Run } from "./verdict.js";
 
-const warmUpMs = 2000;
+/** Longer than the interval of the client library's progress requests, so that its timer's phase does not matter. */
+const warmUpMs = 6500;
 const writeIntervalMs = 500;
 const storeProbeIntervalMs = 1000;
 /** Time before the end of a long fault at which a role is revoked. By then, the fault has had its full effect. */
