@@ -568,6 +568,15 @@ describe("members on real sockets", () => {
     assert.deepEqual(b.received.all, []);
   });
 
+  test("a member that forwards a removed member's proposal does not consider itself removed", async () => {
+    const [a, b] = [await start(1n), await start(2n)];
+    a.network.setMembers([b.member]);
+    b.removedIds = [3n];
+    a.send(message("proposal", { from: 3n, to: 2n }));
+    await a.unreachableIds.until((all) => all.includes(2n));
+    assert.deepEqual([a.removals.all, b.received.all], [[], []]);
+  });
+
   test("a member that missed a peer's replacement finds the peer unreachable, and does not consider itself removed", async (t) => {
     const [a, b] = await pair();
     const missed = { ...b.member, id: 3n };

@@ -21,7 +21,7 @@ const waitingMax = 64;
 const responseBytesMax = 1 << 16;
 const lengthBytes = 8;
 
-/** Thrown when a peer reports that this member was removed from the cluster. */
+/** Thrown when a peer reports that a message's sender was removed from the cluster. */
 export class RemovedError extends Error {
   override readonly name = "RemovedError";
   override readonly message = "the member has been permanently removed from the cluster";

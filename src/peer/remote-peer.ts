@@ -172,9 +172,9 @@ export class RemotePeer {
 
   /** Whether an append would be accepted on the current path. */
   get hasRoom(): boolean {
-    if (this.#path === null) return this.#transportFor("append").hasRoom();
-    const relay = this.#options.peers.get(this.#path);
-    return relay !== undefined && relay.#appends.hasRoom(true);
+    const path = this.#openPath;
+    if (path === null) return this.#transportFor("append").hasRoom();
+    return this.#options.peers.get(path)!.#appends.hasRoom(true);
   }
 
   /** Queues a message for the next `flush`. */
@@ -325,7 +325,7 @@ export class RemotePeer {
       this.#status.activate();
     } catch (error) {
       metrics.snapshotsNotSent.with(to).inc();
-      this.#failed("post", "sendMsgSnap", error as Error);
+      this.#failed("post", "sendMsgSnap", message, error as Error);
       handler.unreachable(id);
       throw error;
     } finally {
@@ -423,15 +423,16 @@ export class RemotePeer {
       metrics.sentBytes.with(toLabel(id)).inc(bytes);
       return;
     }
-    this.#failed("write", "pipeline", error);
+    this.#failed("write", "pipeline", message, error);
     metrics.sentFailures.with(toLabel(id)).inc();
     this.#mustResend ||= message.kind === "proposal";
     if (this.#path === null) handler.unreachable(message.to);
   }
 
-  #failed(action: string, source: string, error: Error): void {
+  #failed(action: string, source: string, { from }: Message, error: Error): void {
     this.#status.deactivate(action, source, error.message);
-    if (error instanceof RemovedError) this.#options.handler.removed();
+    // A forwarded request keeps the ID of its first sender, to which the response refers.
+    if (error instanceof RemovedError && from === this.#options.local.memberId) this.#options.handler.removed();
   }
 
   #dropped(message: Message): void {
