@@ -207,11 +207,13 @@ test("forwards held proposals to a new leader and matches the committed entries 
   assert.deepEqual(harness.sentToApply.at(-1)!.callIds, [7]);
 });
 
-test("without a leader, holds a peer's proposals until there is one or their clients have given up", async () => {
+test("without a leader, holds a peer's writes until there is one or they time out, but no membership change", async () => {
   for (const waitMs of [7000, 7001]) {
     const harness = new Harness(3);
     const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: put })];
     harness.receive("proposal", { from: 3n, entries });
+    const change = EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data: new Uint8Array() });
+    harness.receive("proposal", { from: 3n, entries: [change] });
     harness.core.tick();
     harness.now += waitMs;
     harness.receive("heartbeat", { commit: 0 });

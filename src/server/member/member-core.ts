@@ -4,7 +4,7 @@
  *
  * Thread: main. Has no I/O, timers or clock of its own.
  */
-import { bufferBytes, fail, memoryBudget } from "../../platform/base/index.js";
+import { bufferBytes, EntryType, fail, memoryBudget } from "../../platform/base/index.js";
 import type { ActiveAlarm } from "../../apply/index.js";
 import { autoCompactionRule, hasFeature } from "../../platform/config/index.js";
 import type { ConfChangeType, ConfState } from "../../proto/index.js";
@@ -254,15 +254,21 @@ export class MemberCore implements RaftListener {
       if (message.kind === "append") {
         // Without a rejection, the leader does not keep resending entries for which there is no space.
         if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) node.receive(message);
-      } else if (message.kind === "proposal") {
-        const mustWait = this.#pauses.isLeaderInDoubt || (this.isLeader && !this.space.admits(message));
-        const outcome = mustWait ? null : node.receive(message);
-        if (mustWait || outcome === "transferring" || outcome === "noLeader") this.#hold(message);
-      } else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
+      } else if (message.kind === "proposal") this.#receiveProposal(message);
+      else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
       else if (message.kind === "timeoutNow") this.priority.chosen();
     }
     this.raft.pump();
     this.#dependencies.replies.flush();
+  }
+
+  #receiveProposal(message: Proposal): void {
+    if (this.#pauses.isLeaderInDoubt || (this.isLeader && !this.space.admits(message))) return this.#hold(message);
+    const outcome = this.raft.node.receive(message);
+    if (outcome === "transferring") return this.#hold(message);
+    if (outcome !== "noLeader") return;
+    // A membership change is dropped, because the cluster may no longer pass the checks that its sender made.
+    if (message.entries.every(({ types }) => types.every((type) => type === EntryType.Normal))) this.#hold(message);
   }
 
   #hold(message: Proposal): void {
