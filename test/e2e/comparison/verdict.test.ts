@@ -157,9 +157,12 @@ test("a lost lease is allowed only if the leader had no quorum for almost as lon
   assert.equal(lost(6000, { pinned }, 1), "undecided");
 });
 
-test("a lost lock is allowed only if the client's only member was cut off for a whole TTL", () => {
+test("a lost lock is allowed only if the client's only member was cut off for a whole TTL, and a disk stalled", () => {
+  const stall: ScheduledFault = { kind: "stall", files: "wal", member: 1, ...timing };
   const lost = (fault: ScheduledFault, members = [0]): string =>
-    kindOf(compare({ lostLeases: 1, lostLocks: 1 }, {}, { faults: [fault], client: { library: "etcd3", members } }));
+    kindOf(
+      compare({ lostLeases: 1, lostLocks: 1 }, {}, { faults: [fault, stall], client: { library: "etcd3", members } }),
+    );
   const long = { ...pause, durationMs: 12_000 };
   assert.equal(lost(long), "passed");
   assert.equal(lost({ ...long, kind: "full partition" }), "passed");
@@ -168,7 +171,8 @@ test("a lost lock is allowed only if the client's only member was cut off for a 
   assert.equal(lost(long, [0, 1, 2]), "undecided");
   assert.equal(lost({ ...long, kind: "partial partition" }), "undecided");
   assert.equal(lost({ ...long, kind: "stall", files: "all" }), "undecided");
-  assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults: [long] })), "undecided");
+  assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults: [long, stall] })), "undecided");
+  assert.equal(kindOf(compare({ lostLocks: 1 }, {}, { faults: [long] })), "undecided");
 });
 
 /** Returns one run for each character: the server that did worse is "o" (ours), "e" (etcd), "b" (both) or ".". */

@@ -82,9 +82,11 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     found.measure === "lostLeases" &&
     found.ours.lostLocks <= found.etcd.lostLocks &&
     withoutQuorumMs(found, etcd) >= (2 / 3) * leaseTtlMs - 1500,
-  // Such a lease is due to expire. It survives only if an election happens to restart its TTL late enough.
-  "a lease expires after a whole TTL without a renewal": (found) =>
-    ["lostLeases", "lostLocks"].includes(found.measure) && isCutOffForTtl(found),
+  // Such a lease is due to expire. It survives on etcd if the stall causes an election, which restarts its TTL.
+  "a disk stall does not extend a lease that has not been renewed": (found) =>
+    ["lostLeases", "lostLocks"].includes(found.measure) &&
+    isCutOffForTtl(found) &&
+    found.schedule.faults.some(({ kind }) => kind === "stall"),
 };
 
 export const exceptionNames = Object.keys(exceptions);
