@@ -172,7 +172,8 @@ test("a lost lock is allowed only if the client's only member was cut off for a 
   assert.equal(lost({ ...long, kind: "partial partition" }), "undecided");
   assert.equal(lost({ ...long, kind: "stall", files: "all" }), "undecided");
   assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults: [long, stall] })), "undecided");
-  assert.equal(kindOf(compare({ lostLocks: 1 }, {}, { faults: [long] })), "undecided");
+  for (const faults of [[long], [long, { ...stall, durationMs: 500 }]])
+    assert.equal(kindOf(compare({ lostLocks: 1 }, {}, { faults })), "undecided");
 });
 
 /** Returns one run for each character: the server that did worse is "o" (ours), "e" (etcd), "b" (both) or ".". */

@@ -17,6 +17,8 @@ const allowance = { ms: 2000, factor: 1.25 };
  */
 const runsMax = 3;
 
+const electionTimeoutMs = 1000;
+
 /** What one server's cluster did in one run. */
 export interface Result {
   /** In the order of the schedule's clients. */
@@ -86,7 +88,7 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
   "a disk stall does not extend a lease that has not been renewed": (found) =>
     ["lostLeases", "lostLocks"].includes(found.measure) &&
     isCutOffForTtl(found) &&
-    found.schedule.faults.some(({ kind }) => kind === "stall"),
+    found.schedule.faults.some(({ kind, durationMs }) => kind === "stall" && durationMs > electionTimeoutMs),
 };
 
 export const exceptionNames = Object.keys(exceptions);
