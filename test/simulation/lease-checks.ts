@@ -219,7 +219,8 @@ export class LeaseChecks {
     );
     const ms = Math.max(checkpoint.ms, ...later.map((each) => each.ms));
     const led = member.clock.monotonicMs(this.#world.timeline.now) - promotion.clockMs;
-    return (ms + this.#world.config.electionTimeout - led + slackMs) / 1000;
+    // The extension is one election timeout, and up to two more after a fast failover.
+    return (ms + 3 * this.#world.config.electionTimeout - led + slackMs) / 1000;
   }
 
   #recordCheckpoint(checkpoint: Checkpoint, member: SimulatedMember): void {

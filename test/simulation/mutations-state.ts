@@ -23,8 +23,8 @@ const leases: readonly Mutation[] = [
     edits: [
       edit(
         "server/leases/lease-keeper",
-        "this.#clock.promote(this.#options.config.electionTimeout);",
-        "this.#clock.promote(0);",
+        "promote(electionTimeout, Math.max(0, failoverTimeoutsMax * electionTimeout - leaderSilentMs));",
+        "promote(0);",
       ),
     ],
     firstSeed: 30,

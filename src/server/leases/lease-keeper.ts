@@ -57,6 +57,12 @@ const confirmationValidTimeouts = 0.5;
  * requests a new confirmation, so that later renewals need not wait.
  */
 const confirmationRefreshRatio = 0.5;
+/**
+ * Longest time after a leader's last message at which an etcd follower campaigns, in election timeouts. etcd-ts elects
+ * a successor sooner, but restarts the TTLs only from that time. Otherwise the clients of the failed leader would have
+ * less time to renew their leases than on etcd.
+ */
+const failoverTimeoutsMax = 2;
 /** Maximum number of lease checkpoints per Raft entry (etcd: 1,000). Each tick proposes at most one such entry. */
 const checkpointsMax = 1_000;
 
@@ -244,13 +250,17 @@ export class LeaseKeeper {
     return this.#options.nowMs();
   }
 
-  /** Called when this member gains or loses leadership. */
-  leadershipChanged(isLeader: boolean): void {
+  /**
+   * Called when this member gains or loses leadership. If it replaces a leader that has failed, `leaderSilentMs` is the
+   * time since that leader's last message.
+   */
+  leadershipChanged(isLeader: boolean, leaderSilentMs = Infinity): void {
     this.#isCaughtUp = false;
     this.#catchUpToken = null;
     if (isLeader) {
       this.#previousLeaderIndex = this.#options.raft.lastIndex;
-      this.#clock.promote(this.#options.config.electionTimeout);
+      const { electionTimeout } = this.#options.config;
+      this.#clock.promote(electionTimeout, Math.max(0, failoverTimeoutsMax * electionTimeout - leaderSilentMs));
     } else this.#clock.demote();
     // Route the deferred calls again, to whichever member is now the leader.
     for (const call of this.#deferredTtlCalls.splice(0)) this.timeToLive(call);

@@ -466,6 +466,58 @@ test("passes proposals received during a leadership transfer to the next leader"
   assert.equal(stayed.core.raft.lastIndex, lastIndex + 1, "the transfer was aborted");
 });
 
+test("drops a membership change received during a transfer once there is no leader, since the successor may have failed", async () => {
+  const harness = await startLeader();
+  harness.core.raft.node.transferLeadership(2n);
+  const entries = [EntryBatch.single({ term: 0, index: 0, type: EntryType.ConfChange, data: new Uint8Array() })];
+  harness.receive("proposal", { from: 3n, entries });
+  harness.receive("voteRequest", { term: 3, isTransfer: true, lastIndex: harness.core.raft.lastIndex, lastTerm: 2 });
+  await nextTurn();
+  harness.core.tick();
+  assert.equal(harness.core.leader, none);
+  harness.receive("heartbeat", { term: 3, commit: 3 });
+  await nextTurn();
+  assert.deepEqual([harness.core.leader, ofKind("proposal", harness.sent)], [2n, []]);
+});
+
+test("a fast failover leaves a lease as much time as etcd's slowest, and a transfer as much as on etcd", async () => {
+  /** Returns the time from the previous leader's last message until a lease of 10 s expires. */
+  const lifetimeMs = async (replaceLeader: (harness: Harness) => void): Promise<number> => {
+    const harness = new Harness(3);
+    const { core } = harness;
+    core.leases.handleEvents(leaseEvent({ applied: 3, id: 1, ttl: 10 }), 0);
+    harness.receive("heartbeat", { commit: 3 });
+    core.tick();
+    const heardMs = harness.now;
+    replaceLeader(harness);
+    for (const isPreVote of [true, false]) {
+      await nextTurn();
+      harness.receive("voteResponse", { from: 3n, term: 3, isPreVote });
+    }
+    await nextTurn();
+    harness.receive("acknowledgment", { from: 3n, term: 3, index: core.raft.lastIndex });
+    let status = core.leases.statusOf(1, 0);
+    for (let token = 1; status === null && token < 10; token++) {
+      core.tick();
+      const { context } = ofKind("heartbeat", harness.sent).at(-1)!;
+      harness.receive("heartbeatResponse", { from: 3n, term: 3, context });
+      core.onApplyEvent({ type: "barrier", token });
+      status = core.leases.statusOf(1, 0);
+    }
+    assert.ok(status !== null && status !== "gone");
+    return Math.round(harness.now - heardMs + status.remainingMs);
+  };
+  const awaitTimeout = (harness: Harness): void => {
+    for (let i = 0; i < 20 && !harness.hasCampaigned; i++) {
+      harness.now += 100;
+      harness.core.tick();
+    }
+  };
+  assert.equal(await lifetimeMs(awaitTimeout), 13_000);
+  assert.equal(await lifetimeMs(({ core }) => core.peerExited(2n)), 13_000);
+  assert.equal(await lifetimeMs((harness) => harness.receive("timeoutNow")), 11_000);
+});
+
 test("a leader holds forwarded proposals that it cannot store, until it has space or their clients have given up", async () => {
   for (const waitMs of [7000, 7001]) {
     const disk = new FakeDisk(0);

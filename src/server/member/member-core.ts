@@ -403,7 +403,9 @@ export class MemberCore implements RaftListener {
   leaderChanged(leader: bigint, before: bigint): void {
     const { proposals, reads } = this.requests;
     const wasLeader = before === this.raft.node.id;
-    if (this.isLeader || wasLeader) this.leases.leadershipChanged(this.isLeader);
+    const isFailover = this.#leaderChanges > 0 && !this.priority.wasChosen;
+    if (this.isLeader || wasLeader)
+      this.leases.leadershipChanged(this.isLeader, isFailover ? this.symptoms.leaderSilentMs : Infinity);
     if (this.isLeader) this.priority.becameLeader();
     if (wasLeader) proposals.leaderLost();
     this.#dependencies.stateChanged();

@@ -64,6 +64,11 @@ export class LeaderPriority {
     this.#chosenTerm = this.#options.node.term;
   }
 
+  /** Whether this member has campaigned in the current term at its leader's request. */
+  get wasChosen(): boolean {
+    return this.#chosenTerm === this.#options.node.term;
+  }
+
   becameLeader(): void {
     this.#leaderSinceMs = this.#options.nowMs();
   }
@@ -146,7 +151,7 @@ export class LeaderPriority {
       isCaughtUp: bidder !== undefined && !bidder.isLearner && bidder.isActive && bidder.match >= commitIndex,
       isBusy: this.#isCheckingBidder || node.transferee !== none || node.hasPendingConfChange || sendsSnapshot,
       ledFor: this.#ageOf(this.#leaderSinceMs),
-      wasChosen: this.#chosenTerm === node.term,
+      wasChosen: this.wasChosen,
       attemptAges: this.#attemptsMs.map((atMs) => this.#ageOf(atMs)),
     });
   }

@@ -117,6 +117,24 @@ test("a previous leader's grant that is applied after promotion gets the rest of
   assert.equal(time.remaining(2, 0), 10_000, "the previous leader has stepped down");
 });
 
+test("a renewal ends the grace period of a promotion, and keeps the extension", () => {
+  const time = new ClockHarness();
+  time.clock.granted(1, 0, 10, 0);
+  time.clock.promote(1000, 2000);
+  assert.equal(time.remaining(1, 0), 13_000);
+  time.clock.renew(1, 0);
+  assert.equal(time.remaining(1, 0), 11_000);
+});
+
+test("a previous leader's grant or checkpoint that is applied after promotion gets the grace period", () => {
+  const time = new ClockHarness();
+  time.clock.promote(1000, 2000);
+  time.clock.granted(1, 0, 10, 0, true);
+  assert.equal(time.remaining(1, 0), 13_000);
+  time.clock.checkpointed(1, 0, 5, true);
+  assert.equal(time.remaining(1, 0), 8000);
+});
+
 test("a renewal on a new leader does not undercut what the previous leader may still promise", () => {
   const time = new ClockHarness();
   time.clock.granted(1, 0, 10, 0);

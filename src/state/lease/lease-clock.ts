@@ -4,7 +4,7 @@
  *
  * Time comes from an injected monotonic clock, so wall-clock jumps have no effect. No lease expires while this member
  * is not the leader. A new leader restarts each lease with its full TTL (or its checkpointed remaining TTL) plus an
- * election timeout, because clients may have lost that much time.
+ * extension, because clients may have lost that much time.
  *
  * Thread: main. Invariants: each lease has one slot, and `#expiry` is Infinity while this member is not the leader.
  */
@@ -51,6 +51,8 @@ export class LeaseClock implements LeaseObserver {
   #isLeader = false;
   /** The previous leader may still accept renewals until this time. */
   #previousLeaderUntilMs = -Infinity;
+  /** The TTL of a lease that this leader has not granted or renewed starts at this time. */
+  #restartMs = -Infinity;
   #lastTimestamp = 0;
   /** Total number of renewals (etcd_debugging_lease_renewed_total). */
   renewedCount = 0;
@@ -94,7 +96,7 @@ export class LeaseClock implements LeaseObserver {
     this.#expiry[slot] = Infinity;
     if (!this.#isLeader) return;
     const now = this.#uniqueTimestamp();
-    this.#refresh(slot, now, isFromPreviousLeader ? Math.max(0, this.#previousLeaderUntilMs - now) : 0);
+    this.#refresh(slot, now, isFromPreviousLeader ? Math.max(0, this.#restartMs - now) : 0);
     this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), now);
   }
 
@@ -122,22 +124,26 @@ export class LeaseClock implements LeaseObserver {
     this.#checkpoints.applied(slot, remainingTtl);
     if (!this.#isLeader) return;
     if (this.#expiries.has(slot)) {
-      if (isFromPreviousLeader) this.#refresh(slot, this.#previousLeaderUntilMs, 0);
+      if (isFromPreviousLeader) this.#refresh(slot, this.#restartMs, 0);
       // The checkpoint was cleared for a pending renewal, so give back the time that it had deducted.
       else if (remainingTtl <= 0) this.#refresh(slot, this.#expiry[slot]! + missingMs - this.#effectiveTtlMs(slot), 0);
     }
     this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), this.#nowMs());
   }
 
-  /** Starts the countdown of all leases when this member becomes the leader. Each is extended by `extendMs`. */
-  promote(extendMs: number): void {
+  /**
+   * Starts the countdown of all leases when this member becomes the leader. Each is extended by `extendMs`, and until
+   * its next renewal also by `graceMs`.
+   */
+  promote(extendMs: number, graceMs = 0): void {
     this.#isLeader = true;
     const now = this.#uniqueTimestamp();
     this.#previousLeaderUntilMs = now + extendMs;
+    this.#restartMs = now + extendMs + graceMs;
     const ids = this.#ids;
     for (let slot = 0; slot < ids.end; slot++) {
       if (!ids.isUsed(slot)) continue;
-      this.#refresh(slot, now, extendMs);
+      this.#refresh(slot, this.#restartMs, 0);
       this.#checkpoints.schedule(slot, this.#effectiveTtlMs(slot), now);
     }
     if (this.count >= spreadThreshold) this.#spread();

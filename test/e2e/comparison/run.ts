@@ -17,7 +17,7 @@ const storeProbeIntervalMs = 1000;
 /** Time before the end of a long fault at which a role is revoked. By then, the fault has had its full effect. */
 const revocationLeadMs = 8000;
 /** Time within which both servers revoke a lease that has run out, including a new leader's extension. */
-const expiryMarginMs = 2000;
+const expiryMarginMs = 4000;
 /** Time after which a member that does not serve has failed. */
 const recoveryMsMax = 60_000 * patience;
 /** Time after which a watch that does not deliver a write is silent. */
