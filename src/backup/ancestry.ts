@@ -9,11 +9,10 @@ import { Lineage, newestSegments, type EntryDigest, type Segment } from "./linea
 export interface Ancestry {
   /** The end of their summary. */
   readonly segments: readonly Segment[];
-  /**
-   * The last request among them that the writer knew. It identifies the Raft log even if the summary lacks the first
-   * request of its term. After a gap, later requests may exist.
-   */
+  /** The last request among them. It identifies the Raft log even if the summary lacks the first request of its term. */
   readonly request?: EntryDigest | null;
+  /** Absent in files of earlier builds. After a gap, their `request` may be an older one. */
+  readonly isRequestLast?: true;
   /** The last entry of a snapshot, of any kind, if the writer knew it. */
   readonly entry: EntryDigest | null;
 }
@@ -25,25 +24,10 @@ export const ancestryPageBytes = 4096;
 
 const segmentsMax = 4;
 
-/**
- * Returns the ancestry of the state after entry `index`, given the summary of the member's whole log and any requests
- * that are known to be in that log.
- */
-export function ancestryAt(
-  index: number,
-  lineage: readonly Segment[],
-  requests: readonly (EntryDigest | null)[],
-): Ancestry {
+/** Returns the ancestry of the state after entry `index`, given the summary of the member's whole log. */
+export function ancestryAt(index: number, lineage: readonly Segment[], request: EntryDigest): Ancestry {
   const segments = newestSegments(new Lineage(lineage).upTo(index).segments, segmentsMax);
-  return { segments, request: lastUpTo(index, requests), entry: null };
-}
-
-/** Returns the newest of the entries at or before `index`, or null. */
-export function lastUpTo(index: number, entries: readonly (EntryDigest | null)[]): EntryDigest | null {
-  let last: EntryDigest | null = null;
-  for (const entry of entries)
-    if (entry !== null && entry.index <= index && entry.index > (last?.index ?? 0)) last = entry;
-  return last;
+  return { segments, request, isRequestLast: true, entry: null };
 }
 
 export function encodeAncestryPage(ancestry: Ancestry): Uint8Array {

@@ -89,6 +89,72 @@ describe("the same history", () => {
     assert.match(warnings.join(), /were never stored/);
   });
 
+  test("adds requests to the Raft log only if an idle leader has applied fewer than two", async (t) => {
+    const cluster = await backedUp();
+    const propose = t.mock.method(cluster, "proposeNoOp");
+    cluster.put(3);
+    cluster.overflow();
+    await cluster.sync();
+    assert.equal(propose.mock.callCount(), 0);
+    for (const puts of [0, 1, 2]) {
+      propose.mock.resetCalls();
+      cluster.put(3);
+      cluster.catchUp(1);
+      cluster.elect(1).put(puts);
+      await cluster.sync();
+      await assertCurrent(cluster);
+      assert.equal(propose.mock.callCount(), 2 - puts);
+    }
+    assert.deepEqual(cluster.failures, []);
+  });
+
+  test("is not reported as restorable while the request that ends a gap cannot be committed", async (t) => {
+    const cluster = await backedUp();
+    t.mock.method(cluster, "proposeNoOp", () => Promise.reject(new Error("no quorum")));
+    cluster.put(3);
+    cluster.catchUp(1);
+    await cluster.elect(1).sync();
+    assert.deepEqual([cluster.state.restorableMs, cluster.failures.at(-1)], [null, "no quorum"]);
+    t.mock.restoreAll();
+    await cluster.sync();
+    await assertCurrent(cluster);
+  });
+
+  test("continues without a gap under a leader that buffers only the entries after the stored ones", async () => {
+    const cluster = await backedUp();
+    await cluster.elect(1).sync();
+    cluster.elect(2).overflow();
+    await write(cluster, 1);
+    await assertCurrent(cluster);
+    assert.equal(cluster.store.named(".db").length, 1);
+  });
+
+  test("continues if its first leader resumed after a request, and stopped before it wrote the head", async () => {
+    const cluster = new ModelCluster(new ModelClock(), new MemoryStore(), settings).start();
+    cluster.replace(1);
+    cluster.store.before = (call, name) => assert.ok(call !== "write" || name.endsWith(".log"));
+    await cluster.elect(1).sync();
+    cluster.store.before = () => {};
+    await cluster.elect(2).sync();
+    await assertCurrent(cluster);
+  });
+
+  test("stores a snapshot whose entries have left the buffer while it was opened", async (t) => {
+    const cluster = await backedUp();
+    const open = cluster.snapshot.bind(cluster);
+    t.mock.method(cluster, "snapshot", async () => {
+      cluster.put(2);
+      const snapshot = await open();
+      cluster.put(2);
+      cluster.overflow();
+      return snapshot;
+    });
+    await cluster.poll(hour);
+    await cluster.sync();
+    assert.deepEqual(cluster.failures, []);
+    assert.ok(cluster.store.named(".db").length > 1);
+  });
+
   test("continues under a member that joined through a snapshot", async () => {
     const cluster = await backedUp();
     cluster.replace(1);

@@ -21,9 +21,10 @@ import {
 import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
 import { HistoryHead } from "./history-head.js";
-import { lastRequestIn, type EntryDigest } from "./lineage.js";
-import { encodeAncestryBatch, readBatches, type EntriesPart } from "./log-file.js";
-import { bufferedEntry, bufferedRequest, OwnershipCheck, type MemberLog, type Ownership } from "./ownership.js";
+import { noRequest, type EntryDigest } from "./lineage.js";
+import { batchesOf, linkedPart, partAfterRequest, type EntrySource, type LinkedPart } from "./linked-entries.js";
+import { encodeAncestryBatch, type EntriesPart } from "./log-file.js";
+import { bufferedEntry, OwnershipCheck, type Ownership } from "./ownership.js";
 import { expiredFiles, SnapshotAges } from "./retention.js";
 import { checkSnapshot } from "./snapshot-check.js";
 import { CorruptFileError } from "./store-errors.js";
@@ -64,11 +65,13 @@ const headRetriesMax = 10;
 
 /** A snapshot file that is being produced. */
 export interface SnapshotStream extends Point {
+  /** The last request that the snapshot has applied. */
+  readonly lastRequest: EntryDigest;
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
 /** The backup job's view of the member. */
-export interface BackupSource extends MemberLog {
+export interface BackupSource extends EntrySource {
   /** Opens a snapshot of the current state. */
   snapshot(): Promise<SnapshotStream>;
 }
@@ -152,8 +155,10 @@ export class BackupJob {
   #conflict: BackupConflict | null = null;
   #surveyAtMs = -Infinity;
   /** Consecutive entries for the next log file. */
-  #pending: EntriesPart[] = [];
+  #pending: LinkedPart[] = [];
   #pendingSinceMs = 0;
+  /** The last entry that this job has stored, and the last request up to it. */
+  #storedEnd = { index: 0, request: noRequest };
   /**
    * Whether `#pending` accepts no more Raft entries, because it is full, the next available entry does not follow its
    * last one, or its upload is being retried.
@@ -176,8 +181,6 @@ export class BackupJob {
   #isSnapshotLost = false;
   #isSnapshotChecked = false;
   #snapshotTask: Promise<void> | null = null;
-  /** The index of the snapshot that was started last, and the last request up to it that is known to be stored. */
-  #snapshotEnd: { readonly index: number; request: EntryDigest | null } = { index: 0, request: null };
   #snapshotRetry = { atMs: -Infinity, delayMs: snapshotRetryMs.min };
   /** Set while the snapshot task waits for a poll that stores all pending entries. */
   #flushWaiter: { readonly resolve: () => void; readonly reject: (error: unknown) => void } | null = null;
@@ -390,39 +393,42 @@ export class BackupJob {
     const { source, monotonicMs } = this.#options;
     this.#isSealed &&= this.#pending.length > 0;
     while (!this.#isSealed) {
-      const next = (this.#pending.at(-1)?.index ?? head.endIndex) + 1;
+      const last = this.#pending.at(-1);
+      const next = (last?.index ?? head.endIndex) + 1;
       const part = await source.entries(next);
       if (part === null) return;
-      const isFirst = this.#pending.length === 0;
-      const fits = isFirst || part.firstIndex === next;
-      if (isFirst) this.#pendingSinceMs = monotonicMs();
-      if (fits) this.#pending.push(part);
+      const fits = last === undefined || part.firstIndex === next;
+      if (last === undefined) {
+        this.#pending.push(await this.#firstPart(part));
+        this.#pendingSinceMs = monotonicMs();
+      } else if (fits) this.#pending.push(linkedPart(part, last.lastRequest));
       this.#isSealed = !fits || bytesOf(this.#pending) >= logBytesMax;
     }
+  }
+
+  async #firstPart(part: EntriesPart): Promise<LinkedPart> {
+    const { source } = this.#options;
+    const index = part.firstIndex - 1;
+    const request = index === this.#storedEnd.index ? this.#storedEnd.request : await source.lastRequestAt(index);
+    return request === null ? partAfterRequest(source, part) : linkedPart(part, request);
   }
 
   async #storeLog({ id, head }: Claim): Promise<void> {
     const { source, monotonicMs } = this.#options;
     const parts = this.#pending;
-    const { firstIndex } = parts[0]!;
+    const { firstIndex, previousRequest } = parts[0]!;
+    const end = parts.at(-1)!;
     this.#isSealed = true;
     const isThrottled = monotonicMs() - this.#pendingSinceMs >= unthrottledBelowMs;
     await head.takeOver(source);
-    const ancestry = ancestryAt(firstIndex - 1, await source.lineage(), await this.#requestsNear(firstIndex - 1));
+    const ancestry = ancestryAt(firstIndex - 1, await source.lineage(), previousRequest);
     const name = await this.#writeLog(id, parts, ancestry, isThrottled);
     if (firstIndex > head.endIndex + 1) this.#snapshotIndexMin = firstIndex - 1;
     if (firstIndex - 1 !== this.#recent.at(-1)?.parts.at(-1)!.index) this.#recent = [];
     this.#recent.push({ name, parts, ancestry });
-    const batches = parts.flatMap(({ bytes }) => [...readBatches(name, bytes)]);
-    head.addLog(batches, parts.at(-1)!);
-    this.#snapshotEnd.request = lastRequestIn(batches, this.#snapshotEnd.index) ?? this.#snapshotEnd.request;
+    head.addLog(parts.flatMap(batchesOf), end);
+    this.#storedEnd = { index: end.index, request: end.lastRequest };
     this.#pending = [];
-  }
-
-  /** Returns the candidates for the last request at or before `index`, from the backup and from the member's buffer. */
-  async #requestsNear(index: number): Promise<(EntryDigest | null)[]> {
-    const stored = this.#claim?.head.lastRequest ?? null;
-    return stored?.index === index ? [stored] : [stored, await bufferedRequest(this.#options.source, index)];
   }
 
   async #writeLog(
@@ -489,15 +495,14 @@ export class BackupJob {
   async #storeSnapshot(history: string): Promise<void> {
     const { source, monotonicMs } = this.#options;
     const lastEntryMs = this.#pending.at(-1)?.timeMs ?? this.#claim!.head.endTimeMs;
-    const { lastRequest } = this.#claim!.head;
-    const { chunks, index, revision, timeMs } = await source.snapshot();
-    this.#snapshotEnd = { index, request: lastRequest };
+    const snapshot = await source.snapshot();
+    const { index, revision, timeMs } = snapshot;
     // Even if the clock has gone back, a snapshot must not look older than the entries in it.
     const point = { index, revision, timeMs: Math.max(timeMs, lastEntryMs) };
     const takenMs = monotonicMs();
     const name = snapshotName(history, point);
     const hash = createHash("sha256");
-    await this.#writer.write(name, this.#snapshotFile(history, index, chunks, hash), true);
+    await this.#writer.write(name, this.#snapshotFile(history, snapshot, hash), true);
     if (this.#claim?.id !== history) return;
     this.#snapshot = { ...point, name, takenMs };
     this.#isSnapshotLost = false;
@@ -511,28 +516,25 @@ export class BackupJob {
    */
   async *#snapshotFile(
     history: string,
-    index: number,
-    chunks: AsyncIterable<Uint8Array>,
+    { index, lastRequest, chunks }: SnapshotStream,
     hash: Hash,
   ): AsyncGenerator<Uint8Array> {
     const { source } = this.#options;
-    // The member may drop these entries from its buffer during the upload.
-    const requests = await this.#requestsNear(index);
+    // The member may drop this entry from its buffer during the upload.
     const entry = await bufferedEntry(source, index);
     for await (const chunk of this.#untilStopped(chunks)) {
       hash.update(chunk);
       yield chunk;
     }
-    const { lastRequest } = await this.#storeUpTo(history, index);
-    requests.push(lastRequest, this.#snapshotEnd.request);
-    const page = encodeAncestryPage({ ...ancestryAt(index, await source.lineage(), requests), entry });
+    await this.#storeUpTo(history, index);
+    const page = encodeAncestryPage({ ...ancestryAt(index, await source.lineage(), lastRequest), entry });
     yield Buffer.concat([page, hash.update(page).copy().digest()]);
   }
 
-  async #storeUpTo(history: string, index: number): Promise<HistoryHead> {
+  async #storeUpTo(history: string, index: number): Promise<void> {
     for (let polls = 0; polls <= catchUpPollsMax; polls++) {
       const { head } = await this.#flush(history);
-      if (head.endIndex >= index) return head;
+      if (head.endIndex >= index) return;
     }
     throw new BackupError(`the stored Raft log did not reach the snapshot at entry ${index}`);
   }

@@ -2,7 +2,7 @@
  * Detects that two running copies of a cluster have written to one history. Stores have no locks, so both copies can
  * pass the ownership check at the same time. Their files then differ where they overlap, or in their ancestry.
  */
-import { lastUpTo, type Ancestry } from "./ancestry.js";
+import type { Ancestry } from "./ancestry.js";
 import type { StoredLog, StoredSnapshot } from "./catalog.js";
 import type { Head } from "./head.js";
 import { digestOf, lastRequestIn, Lineage, type EntryDigest, type Segment } from "./lineage.js";
@@ -59,9 +59,8 @@ const forkText = ([a, b]: readonly [DecodedFile, DecodedFile], where: string): s
   `${a.name} and ${b.name} differ ${where}: two copies of the cluster have written to this backup`;
 
 /**
- * Checks files that know different last requests where they meet, as happens after a gap. Compares the
- * older request with the `logs` that hold it. A missing or unreadable file proves nothing: a single cluster can also
- * store two adjacent files that no request links.
+ * Checks files that name different last requests where they meet. That proves a fork, unless an earlier build wrote the
+ * older request after a gap. It is then compared with the `logs` that hold it, and a missing file proves nothing.
  */
 async function describeEarlierFork(
   file: DecodedFile,
@@ -74,6 +73,7 @@ async function describeEarlierFork(
     const [ours, theirs] = [lastKnownRequest(file, end), lastKnownRequest(other, end)];
     if (ours === null || theirs === null || ours.index === theirs.index) continue;
     const [source, request] = ours.index < theirs.index ? [file, ours] : [other, theirs];
+    if (source.ancestry.isRequestLast) return forkText([other, file], `at entry ${Math.max(ours.index, theirs.index)}`);
     for (const log of logs.filter(({ firstIndex, index }) => firstIndex <= request.index && request.index <= index)) {
       const holder = await read(log);
       if (holder !== null && contradictsEntry(holder, request))
@@ -85,7 +85,8 @@ async function describeEarlierFork(
 
 function lastKnownRequest({ batches, ancestry }: DecodedFile, indexMax: number): EntryDigest | null {
   const summarized = ancestry.segments.filter(({ kind }) => kind === "request").map(firstEntryOf);
-  return lastUpTo(indexMax, [lastRequestIn(batches, indexMax), ancestry.request ?? null, ...summarized]);
+  const known = [lastRequestIn(batches, indexMax) ?? [], ancestry.request ?? [], summarized].flat();
+  return known.toSorted((a, b) => a.index - b.index).findLast(({ index }) => index <= indexMax) ?? null;
 }
 
 const firstEntryOf = ({ firstIndex, digest }: Segment): EntryDigest => ({ index: firstIndex, digest });

@@ -5,7 +5,8 @@
 import { readWhole, type BackupStore } from "./backup-store.js";
 import { endOf, gapsOf, headName, isWithin, parseFileName, type History } from "./catalog.js";
 import { encodeHead, type ClockStep, type Gap, type Losses, type Point, type SnapshotDigest } from "./head.js";
-import { lastRequestIn, Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
+import { Lineage, newestSegments, type EntryDigest, type Segment } from "./lineage.js";
+import type { LinkedPart } from "./linked-entries.js";
 import type { TimedBatch } from "./log-file.js";
 import type { MemberLog } from "./ownership.js";
 import type { SnapshotAges } from "./retention.js";
@@ -79,14 +80,14 @@ export class HistoryHead {
   }
 
   /** Records a log file that has been stored. */
-  addLog(batches: readonly TimedBatch[], end: Point): void {
+  addLog(batches: readonly TimedBatch[], end: LinkedPart): void {
     const { firstIndex } = batches[0]!.batch;
     if (this.#end !== null && firstIndex > this.endIndex + 1) {
       const gap = { firstIndex: this.endIndex + 1, lastIndex: firstIndex - 1 };
       this.#skipped = [...this.#skipped, gap].slice(-skippedMax);
     }
     for (const step of clockStepsIn(batches, this.#end)) this.#addClockStep(step);
-    this.#lastRequest = lastRequestIn(batches) ?? this.#lastRequest;
+    this.#lastRequest = end.lastRequest;
     this.#end = pointOf(end);
   }
 

@@ -45,7 +45,7 @@ export type { Point } from "./head.js";
 export { IsolatedStore } from "./isolated-store.js";
 export { plaintextOf } from "./age-stream.js";
 export { readKeyFile, type BackupKey } from "./key-file.js";
-export { Lineage, type Segment } from "./lineage.js";
+export { hasRequest, lastRequestIn, Lineage, noRequest, type EntryDigest, type Segment } from "./lineage.js";
 export {
   checkTimeIsUnambiguous,
   chooseHistory,
@@ -54,4 +54,4 @@ export {
   type StateBuilder,
 } from "./restore.js";
 export { verifyHistory } from "./verify.js";
-export { encodeBatches, readBatches, type EntriesPart, type TimedBatch } from "./log-file.js";
+export { batchesBetween, encodeBatches, readBatches, type EntriesPart, type TimedBatch } from "./log-file.js";

@@ -6,7 +6,7 @@
  * carries an ID that is never reused. Two logs that share a request of a term therefore agree on that term for as long
  * as both contain it, and on everything before it (Raft's Log Matching Property, §5.3). One digest per term is enough.
  *
- * Every member derives the summary from the entries that it applies, so nothing is added to the Raft log.
+ * Every member derives the summary from the entries that it applies.
  */
 import { createHash } from "node:crypto";
 import { EntryType, type EntryBatch } from "../platform/base/index.js";
@@ -35,6 +35,9 @@ export interface EntryDigest {
   readonly digest: string;
 }
 
+/** Stands for the last request of a Raft log that is known to have none. An unknown request is null instead. */
+export const noRequest: EntryDigest = { index: 0, digest: "" };
+
 const segmentsMax = 1024;
 
 export function digestOf(batch: EntryBatch, index: number): string {
@@ -44,6 +47,20 @@ export function digestOf(batch: EntryBatch, index: number): string {
 function kindOf(batch: EntryBatch, index: number): SegmentKind {
   if (batch.typeOf(index) !== EntryType.Normal) return "config";
   return batch.startOf(index) === batch.endOf(index) ? "empty" : "request";
+}
+
+export function hasRequest(batch: EntryBatch): boolean {
+  for (let index = batch.lastIndex; index >= batch.firstIndex; index--)
+    if (kindOf(batch, index) === "request") return true;
+  return false;
+}
+
+/** Identifies the first request in the batches. Returns null if there is none. */
+export function firstRequestIn(batches: readonly { readonly batch: EntryBatch }[]): EntryDigest | null {
+  for (const { batch } of batches)
+    for (let index = batch.firstIndex; index <= batch.lastIndex; index++)
+      if (kindOf(batch, index) === "request") return { index, digest: digestOf(batch, index) };
+  return null;
 }
 
 /** Identifies the last request in the batches that is at or before `indexMax`. Returns null if there is none. */

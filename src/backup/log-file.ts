@@ -107,3 +107,13 @@ export function decodeLog({ name, firstIndex, index }: StoredLog, bytes: Uint8Ar
     throw new CorruptFileError(`${name} is corrupt: it does not hold entries ${firstIndex} to ${index}`);
   return { batches, ancestry };
 }
+
+/** Returns the entries with `first <= index <= last`. */
+export function batchesBetween(batches: readonly TimedBatch[], first: number, last: number): TimedBatch[] {
+  return batches
+    .filter(({ batch }) => batch.lastIndex >= first && batch.firstIndex <= last)
+    .map(({ batch, timeMs }) => ({
+      batch: batch.slice(Math.max(first, batch.firstIndex), Math.min(last, batch.lastIndex)),
+      timeMs,
+    }));
+}

@@ -1,4 +1,5 @@
 /** An in-memory store and a model of a cluster, on which the real backup job and restore run in simulated time. */
+import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { setImmediate as settle } from "node:timers/promises";
 import { EntryBatch, EntryType } from "../platform/base/index.js";
@@ -22,7 +23,7 @@ import type { BackupStore } from "./backup-store.js";
 import { historyIdBytes } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
-import { Lineage, type Segment } from "./lineage.js";
+import { lastRequestIn, Lineage, noRequest, type EntryDigest, type Segment } from "./lineage.js";
 import { encodeBatches, type EntriesPart } from "./log-file.js";
 import { chooseHistory, restoreState, type RestoreTarget, type StateBuilder } from "./restore.js";
 
@@ -156,6 +157,8 @@ interface ModelEntry {
 /** One member's view of the Raft log. */
 interface ModelMember {
   lineage: Lineage;
+  /** Index of the first Raft entry that the member did not receive in a snapshot. */
+  appliedFrom: number;
   /** Index of the oldest Raft entry that the member still buffers for the backup job. */
   bufferedFrom: number;
 }
@@ -175,7 +178,7 @@ export class ModelCluster implements BackupSource {
   id = "cdf818194e3a8c32";
   /** Entry i is at position i - 1. */
   log: ModelEntry[] = [];
-  members: ModelMember[] = [0, 1, 2].map(() => ({ lineage: new Lineage(), bufferedFrom: 1 }));
+  members: ModelMember[] = [0, 1, 2].map(() => ({ lineage: new Lineage(), appliedFrom: 1, bufferedFrom: 1 }));
   leader = 0;
   term = 1;
   job!: BackupJob;
@@ -254,9 +257,14 @@ export class ModelCluster implements BackupSource {
     for (const member of this.members) member.bufferedFrom = this.log.length;
   }
 
+  /** A member catches up through a snapshot. `lineage` is what it knows of the earlier entries. */
+  catchUp(member: number, lineage = this.members[member]!.lineage): void {
+    this.members[member] = { lineage, appliedFrom: this.log.length + 1, bufferedFrom: this.log.length + 1 };
+  }
+
   /** A member loses its disk, and rejoins through a snapshot. */
   replace(member: number): void {
-    this.members[member] = { lineage: new Lineage(), bufferedFrom: this.log.length + 1 };
+    this.catchUp(member, new Lineage());
     this.grantLease();
   }
 
@@ -293,6 +301,16 @@ export class ModelCluster implements BackupSource {
     return { firstIndex, index: lastIndex, revision, timeMs: last.timeMs, bytes: encodeBatches(entries) };
   }
 
+  async lastRequestAt(index: number): Promise<EntryDigest | null> {
+    const { appliedFrom, bufferedFrom } = this.members[this.leader]!;
+    if (index < bufferedFrom - 1) return null;
+    return lastRequestIn(this.log.slice(appliedFrom - 1, index)) ?? (appliedFrom === 1 ? noRequest : null);
+  }
+
+  async proposeNoOp(): Promise<void> {
+    this.#append(EntryType.Normal, `alarm ${this.clock.nextId()}`);
+  }
+
   async lineage(): Promise<readonly Segment[]> {
     return this.members[this.leader]!.lineage.segments;
   }
@@ -303,7 +321,10 @@ export class ModelCluster implements BackupSource {
     async function* chunks(): AsyncGenerator<Uint8Array, void> {
       yield file;
     }
-    return { index: last.index, revision: last.revision, timeMs: this.clock.wallMs, chunks: chunks() };
+    const { wallMs: timeMs } = this.clock;
+    const lastRequest = await this.lastRequestAt(last.index);
+    assert.ok(lastRequest !== null, "a snapshot is opened before the member has applied a request");
+    return { index: last.index, revision: last.revision, timeMs, lastRequest, chunks: chunks() };
   }
 }
 

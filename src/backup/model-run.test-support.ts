@@ -107,7 +107,8 @@ class ModelRun {
     if (draw < 50) cluster.put(1 + this.#prng.below(4));
     else if (draw < 55) cluster.grantLease();
     else if (draw < 61) cluster.elect(this.#prng.below(3));
-    else if (draw < 63) cluster.replace((cluster.leader + 1) % 3);
+    else if (draw < 62) cluster.replace((cluster.leader + 1) % 3);
+    else if (draw < 63) cluster.catchUp((cluster.leader + 1) % 3);
     else if (draw < 65) cluster.overflow();
     else if (draw < 71) this.#storeMode = this.#pick(["calm", "calm", "calm", "lossy", "down", "no-delete"] as const)!;
     else if (draw < 74 && this.#enabled.jumps) this.#jumpClock();

@@ -5,7 +5,7 @@
 import type { BackupStore } from "./backup-store.js";
 import { endOf, type History } from "./catalog.js";
 import type { ClockStep } from "./head.js";
-import { digestOf, lastRequestIn, Lineage, type EntryDigest, type Segment } from "./lineage.js";
+import { digestOf, Lineage, type EntryDigest, type Segment } from "./lineage.js";
 import { readBatches, type EntriesPart } from "./log-file.js";
 import { readTail, type Tail } from "./tail.js";
 
@@ -102,17 +102,6 @@ export class OwnershipCheck {
     const sharedIndex = buffered?.index ?? 0;
     return tail.lineage.lastIndex >= end && own.continues(tail.lineage, sharedIndex) ? "own" : "unproven";
   }
-}
-
-/** Identifies the member's last request at or before `indexMax`. Returns null if that request is not buffered. */
-export async function bufferedRequest(member: MemberLog, indexMax: number): Promise<EntryDigest | null> {
-  for (let index = indexMax; index > 0; index--) {
-    const part = await member.entries(index);
-    if (part?.firstIndex !== index) break;
-    const request = lastRequestIn([...readBatches("the member's log", part.bytes)], index);
-    if (request !== null) return request;
-  }
-  return null;
 }
 
 /** Identifies the member's entry at `index`. Returns null if the entry is not buffered. */

@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BackupError } from "./backup-error.js";
-import { Lineage } from "./lineage.js";
+import { logName, parseFileName } from "./catalog.js";
+import { digestOf, Lineage } from "./lineage.js";
+import { encodeAncestryBatch, encodeBatches } from "./log-file.js";
 import { readHistories } from "./read-histories.js";
 import {
   MemoryStore,
@@ -343,17 +345,25 @@ for (const condition of ["empty", "not buffered yet"]) {
   });
 }
 
-test("the first log file after a gap is compared with the file that holds its last known request", async () => {
-  const [cluster, clone] = await forked(async (each, isClone) => {
-    await write(each.elect(), 1);
-    if (!isClone) return write(each, 2);
-    each.put(4);
-    forgetEntries(each);
-    each.put();
-    each.overflow();
-    await each.sync();
-  });
-  await assertNotContinued(cluster, [...cluster.store.named(".db"), ...cluster.store.named(".log")], clone);
+/** Stores the last entry as an earlier build did after a gap, if it knew only the request at `knownIndex`. */
+function storeAfterGapAsEarlierBuild({ store, log, last }: ModelCluster, knownIndex: number): void {
+  const end = { ...last, timeMs: log.at(-1)!.timeMs };
+  const request = { index: knownIndex, digest: digestOf(log[knownIndex - 1]!.batch, knownIndex) };
+  const ancestry = encodeAncestryBatch({ segments: [], request, entry: null }, end);
+  const name = logName(store.named(".json")[0]!.split("/")[0]!, { ...end, firstIndex: last.index });
+  store.files.set(name, Buffer.concat([encodeBatches(log.slice(-1)), ancestry]));
+}
+
+test("an earlier build's file after a gap is compared with the file that holds its last known request", async () => {
+  const [cluster, clone] = await forked((each) => write(each.elect(), 1));
+  const knownIndex = clone.last.index;
+  await write(cluster, 2);
+  clone.put(5);
+  storeAfterGapAsEarlierBuild(clone, knownIndex);
+  const name = logEndingAt(clone.store, 20);
+  cluster.store.files.set(name, clone.store.files.get(name)!);
+  await assert.rejects(restore(cluster.store), twoCopies);
+  assert.match(await errorsOf(cluster.store), twoCopies);
 });
 
 test("a log file that overlaps the last file of a deposed leader identifies the entries before it", async () => {
@@ -376,20 +386,84 @@ test("a log file that overlaps the last file of a deposed leader identifies the 
   await assertNotContinued(cluster, [...cluster.store.named(".db"), ...cluster.store.named(".log")], clone);
 });
 
-test("restores across a gap that a deposed leader has filled, although no request links the two files", async () => {
-  const cluster = await backedUp();
+/** Elects a member that has missed a whole term, and has caught up through a snapshot. */
+async function resumeAfterGap(cluster: ModelCluster, isIdle: boolean): Promise<void> {
   const lineage = new Lineage(cluster.members[1]!.lineage.segments);
   cluster.elect().put(2);
-  const deposed = cluster.copy(new MemoryStore(new Map(cluster.store.files))).elect();
-  deposed.log.pop();
-  await deposed.sync();
-  // Member 1 has missed the whole term, and catches up through a snapshot.
   lineage.mark(cluster.last.index, cluster.term);
-  cluster.members[1] = { lineage, bufferedFrom: cluster.last.index + 1 };
-  await write(cluster.elect(1), 1);
-  const late = logEndingAt(deposed.store, 15);
-  cluster.store.files.set(late, deposed.store.files.get(late)!);
-  assert.equal(cluster.store.named(".db").length, 2);
+  cluster.catchUp(1, lineage);
+  cluster.elect(1).put(isIdle ? 0 : 2);
+  await cluster.sync();
+  assert.deepEqual((await restore(cluster.store)).state, cluster.last);
+  await write(cluster, 1);
+}
+
+/** Makes `writer` reach the same terms and revisions as `cluster`, and store a log file and a snapshot at each entry. */
+async function follow(writer: ModelCluster, cluster: ModelCluster, hasSameRequests: boolean): Promise<void> {
+  for (const entry of cluster.log.slice(writer.log.length)) {
+    if (entry.batch.term > writer.term) writer.elect();
+    else if (hasSameRequests) writer.log.push(entry);
+    else if (entry.state.revision > writer.last.revision) writer.put();
+    else writer.grantLease();
+    writer.members[0]!.lineage.add(writer.log.at(-1)!.batch);
+    await writer.poll(hour);
+    await writer.sync();
+  }
+}
+
+/** Returns locations in which the files of `writer` reach each of its entries, and the log of `cluster` continues. */
+function* fillings(cluster: ModelCluster, writer: ModelCluster, forkIndex: number): Generator<MemoryStore> {
+  const logs = cluster.store.named(".log").map((name) => [name, cluster.store.files.get(name)!] as const);
+  for (let last = forkIndex; last < cluster.last.index; last++) {
+    const files = [...writer.store.files].filter(([name]) => (parseFileName(name)?.index ?? Infinity) <= last);
+    yield new MemoryStore(new Map([...files, ...logs]));
+    yield new MemoryStore(new Map([...files.filter(([name]) => name.endsWith(".db")), ...logs]));
+  }
+}
+
+for (const isIdle of [false, true]) {
+  for (const isClone of [true, false]) {
+    const outcome = isClone ? "refuses the files of a clone" : "accepts the files of a deposed leader";
+    test(`a restore ${outcome} in the gap of ${isIdle ? "an idle" : "a busy"} cluster`, async () => {
+      const cluster = await backedUp();
+      const forkIndex = cluster.last.index;
+      const writer = cluster.copy(new MemoryStore(new Map(cluster.store.files)));
+      await resumeAfterGap(cluster, isIdle);
+      await follow(writer, cluster, !isClone);
+      const outcomes = new Set<string>();
+      for (const store of fillings(cluster, writer, forkIndex)) {
+        const restored = await restore(store, { revision: cluster.last.revision }).catch((error: Error) => error);
+        if (restored instanceof Error) outcomes.add(anyFork.test(restored.message) ? "fork" : "gap");
+        else outcomes.add(restored.state.hash === cluster.last.hash ? "restored" : "combined");
+      }
+      assert.deepEqual(outcomes, new Set(["gap", isClone ? "fork" : "restored"]));
+    });
+  }
+}
+
+test("a file that names an older last request than the one before it is a fork, whatever else is stored", async () => {
+  const [cluster, clone] = await forked(async (each, isClone) => {
+    each.elect();
+    if (isClone) each.elect();
+    else {
+      each.grantLease();
+      each.term++;
+    }
+    await each.elect().sync();
+    forgetEntries(each);
+    await each.poll(hour);
+    await each.sync();
+    await write(each, 1);
+  });
+  await assertNotContinued(cluster, cluster.store.named(".db").slice(-1), clone);
+});
+
+test("restores across an earlier build's gap that a deposed leader has filled, although no request links them", async () => {
+  const cluster = await backedUp();
+  const knownIndex = cluster.last.index;
+  await write(cluster.elect(), 1);
+  cluster.put();
+  storeAfterGapAsEarlierBuild(cluster, knownIndex);
   assert.deepEqual((await restore(cluster.store)).state, cluster.last);
   assert.equal(await errorsOf(cluster.store), "");
 

@@ -1,6 +1,6 @@
 /** Messages between the main thread and the backup job, sent over the job's port by structured clone. */
 import type { Environment } from "../platform/base/index.js";
-import type { BackupFileProblem, BackupState, StoreOptions } from "../backup/index.js";
+import type { BackupFileProblem, BackupState, SnapshotStream, StoreOptions } from "../backup/index.js";
 
 /** Startup parameters of the backup job. */
 export interface BackupInit {
@@ -18,13 +18,19 @@ export interface BackupInit {
   readonly checksSnapshot: boolean;
 }
 
+export type OpenedSnapshot = Omit<SnapshotStream, "chunks">;
+
 /** A request from the backup job to the main thread. */
 export type BackupRequest =
   /** Returns an `EntriesPart`, or null. See `BackupSource`. */
   | { readonly type: "entries"; readonly index: number }
   /** Returns the member's lineage, as an array of `Segment`. */
   | { readonly type: "lineage" }
-  /** Opens a snapshot and returns its `Point`. */
+  /** Returns an `EntryDigest`, or null. See `BackupSource`. */
+  | { readonly type: "lastRequest"; readonly index: number }
+  /** Proposes a request that changes nothing. */
+  | { readonly type: "noOp" }
+  /** Opens a snapshot and returns an `OpenedSnapshot`. */
   | { readonly type: "snapshot" }
   /** Returns the next chunk of the snapshot file, or null at its end. */
   | { readonly type: "chunk" }

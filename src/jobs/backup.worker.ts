@@ -12,11 +12,11 @@ import {
   IsolatedStore,
   type BackupSource,
   type EntriesPart,
-  type Point,
+  type EntryDigest,
   type Segment,
   type SnapshotStream,
 } from "../backup/index.js";
-import type { BackupRequest, FromBackup, ToBackup } from "./backup-messages.js";
+import type { BackupRequest, FromBackup, OpenedSnapshot, ToBackup } from "./backup-messages.js";
 import type { BackupTask, Flagged } from "./job-pool.js";
 import { enterJobThread, Niceness } from "./job-thread.js";
 import { beginJob } from "./start-flag.js";
@@ -49,8 +49,16 @@ class MemberProxy implements BackupSource {
     return this.#request({ type: "lineage" });
   }
 
+  lastRequestAt(index: number): Promise<EntryDigest | null> {
+    return this.#request({ type: "lastRequest", index });
+  }
+
+  proposeNoOp(): Promise<void> {
+    return this.#request({ type: "noOp" });
+  }
+
   async snapshot(): Promise<SnapshotStream> {
-    return { ...(await this.#request<Point>({ type: "snapshot" })), chunks: this.#chunks() };
+    return { ...(await this.#request<OpenedSnapshot>({ type: "snapshot" })), chunks: this.#chunks() };
   }
 
   async *#chunks(): AsyncGenerator<Uint8Array, void> {

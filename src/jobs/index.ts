@@ -21,7 +21,7 @@
  *   await snapshots.stop();
  *   await jobs.close();
  */
-export type { BackupInit, BackupRequest, FromBackup, ToBackup } from "./backup-messages.js";
+export type { BackupInit, BackupRequest, FromBackup, OpenedSnapshot, ToBackup } from "./backup-messages.js";
 export { JobPool } from "./job-pool.js";
 export { OutgoingSnapshot } from "./outgoing-snapshot.js";
 export { Passwords } from "./passwords.js";

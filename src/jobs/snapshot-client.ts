@@ -41,6 +41,7 @@ interface SnapshotCall {
 interface OpenFile {
   readonly resolve: (file: OutgoingSnapshot) => void;
   readonly reject: (error: Error) => void;
+  readonly onPinned: ((index: number) => void) | undefined;
   outgoing: OutgoingSnapshot | null;
 }
 
@@ -68,12 +69,13 @@ export class SnapshotClient {
 
   /**
    * Opens the current state of the store as a file, for a peer or a backup. It is a bbolt file or, with `isLmdb`, the
-   * LMDB file itself if that is available. The caller must limit the number of open files.
+   * LMDB file itself if that is available. The caller must limit the number of open files. `onPinned` receives the file's
+   * Raft index as soon as that is known.
    */
-  openFile(isLmdb = false): Promise<OutgoingSnapshot> {
+  openFile(isLmdb = false, onPinned?: (index: number) => void): Promise<OutgoingSnapshot> {
     const transfer = this.#nextTransfer++;
     return new Promise((resolve, reject) => {
-      this.#files.set(transfer, { resolve, reject, outgoing: null });
+      this.#files.set(transfer, { resolve, reject, onPinned, outgoing: null });
       this.#options.flush().then(() => {
         if (this.#stopping) return this.#fileEnded(transfer, "the member is stopping");
         this.#submit({ type: "file", transfer, isLmdb });
@@ -213,6 +215,9 @@ export class SnapshotClient {
         this.#fileEnded(message.transfer, message.error);
         this.#activeInJob.delete(message.transfer);
         this.#endJobIfIdle();
+        break;
+      case "pinned":
+        this.#files.get(message.transfer)?.onPinned?.(message.index);
         break;
       case "sized":
         this.#warnIfOverQuota(message.fileBytes);

@@ -228,6 +228,7 @@ export class SnapshotsJob {
   /** Sends the database to the main thread, either as the LMDB file itself or converted to a bbolt file. */
   async #sendFile(transfer: Transfer, read: PinnedRead, file: PinnedFile | null): Promise<void> {
     const writer = new SnapshotFileWriter(read);
+    this.#dependencies.post({ type: "pinned", transfer: transfer.id, index: writer.index });
     if (file !== null) return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
     const layout = await this.#size(transfer, writer.size());
     await this.#sendChunks(transfer, writer.stateOf(layout.fileBytes), writer.write(layout));

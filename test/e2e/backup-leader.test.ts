@@ -27,6 +27,13 @@ async function startWith(t: TestContext, others: readonly (readonly string[])[])
   return [cluster, backup];
 }
 
+/** Returns the names of the stored snapshots and log files, without revisions, times and leading zeros. */
+function storedIndexes(backup: string): string[] {
+  const names = readdirSync(backup, { recursive: true, encoding: "utf8" });
+  const matches = names.flatMap((name) => [...name.matchAll(/\/0*(\d+)(?:(-)0*(\d+))?-\d+-\d+T.*(\.db|\.log)$/g)]);
+  return matches.map((match) => match.slice(1).join("")).toSorted();
+}
+
 async function assertFollowerWarns(t: TestContext, leaderCommand: readonly string[]): Promise<void> {
   const [cluster] = await startWith(t, [leaderCommand]);
   const [own, other] = cluster.members as [ClusterMember, ClusterMember];
@@ -61,4 +68,40 @@ test("a restarted leader reports a corrupt or missing snapshot, and takes a new 
   assert.ok(own.member!.log.some((line) => /continuous backup is enabled.*"encrypted":false/.test(line)));
   await restartAfter((path) => truncateSync(path, 9000), "the newest snapshot of the backup is corrupt");
   await restartAfter(rmSync, "stored backup files have disappeared");
+});
+
+test("an idle leader that has buffered no earlier request commits some, and starts the backup", async (t) => {
+  const root = await temporaryDir();
+  const backup = join(root.path, "backup");
+  const cluster = await Cluster.start([ourCommand()], ["--max-request-bytes=6000000"]);
+  t.after(() => cluster.stop().then(() => root.remove()));
+  const [own] = cluster.members as [ClusterMember];
+  // A starting member buffers only the last 4 MiB of its WAL.
+  await own.put("large", "x".repeat(5_000_000));
+  const indexBefore = Number((await own.status())["raftIndex"]);
+  await own.member!.stop();
+  const member = own.relaunch([`--backup-to=${backup}`]);
+  await member.waitForLog("the backup has a snapshot");
+  // The new leader's empty entry and the request that publishes its attributes are passed over.
+  const index = indexBefore + 3;
+  assert.deepEqual(storedIndexes(backup), [`${index}-${index}.log`, `${index}.db`]);
+  assert.equal(Number((await own.status())["raftIndex"]), index);
+  assert.ok(!member.log.some((line) => line.includes("failed to back up")));
+});
+
+test("a restarted leader continues the backup without a gap", async (t) => {
+  const [cluster, backup] = await startWith(t, []);
+  const [own] = cluster.members as [ClusterMember];
+  for (let puts = 0; puts < 3; puts++) {
+    await own.member!.waitForLog("the backup has a snapshot");
+    for (let i = 0; i < puts; i++) await own.put("key", "value");
+    await own.member!.stop();
+    await own.relaunch().ready();
+  }
+  await own.member!.waitForLog("the backup has a snapshot");
+  await own.member!.stop();
+  const stored = storedIndexes(backup);
+  assert.equal(stored.filter((name) => name.endsWith(".db")).length, 1, stored.join());
+  const logs = stored.filter((name) => name.endsWith(".log")).map((name) => name.match(/\d+/g)!.map(Number));
+  for (const [first] of logs) assert.ok(first === 1 || logs.some(([, last]) => last === first! - 1), stored.join());
 });

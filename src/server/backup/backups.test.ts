@@ -54,7 +54,9 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
       ready: { consistentIndex: 0, revision: 1 },
     } as never,
   );
-  backups.start(raft as unknown as RaftLoop, (id, done) => done(id !== 7n));
+  backups.start({ raft: raft as unknown as RaftLoop, requests: { proposeInternal: () => assert.fail() } }, (id, done) =>
+    done(id !== 7n),
+  );
   const late = (): string => /^etcd_backup_late (\d)$/m.exec(registry.text())![1]!;
   const reportState = async (state: BackupState): Promise<void> => {
     started[0]!.postMessage({ type: "state", state });

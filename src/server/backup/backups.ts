@@ -4,6 +4,7 @@
  *
  * Thread: main.
  */
+import { EventEmitter, once } from "node:events";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import type { ApplyProgress } from "../../apply/index.js";
 import {
@@ -12,15 +13,17 @@ import {
   type BackupConflict,
   type BackupFileProblem,
   type BackupState,
-  type Point,
+  type EntryDigest,
 } from "../../backup/index.js";
 import type { EntryBatch, Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
-import type { BackupRequest, FromBackup, JobPool, SnapshotClient, ToBackup } from "../../jobs/index.js";
+import type { BackupRequest, FromBackup, JobPool, OpenedSnapshot, SnapshotClient, ToBackup } from "../../jobs/index.js";
 import { memberIdText } from "../../state/membership/index.js";
 import type { Registry, Value } from "../../platform/metrics/index.js";
+import { AlarmAction, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import type { OpenedStorage } from "../bootstrap/storage.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
+import type { Requests } from "../requests/requests.js";
 import { CommittedEntries } from "./committed-entries.js";
 import { LeaderCheck, type BackupQuery } from "./leader-check.js";
 import type { HistoryFile } from "../divergence/history-file.js";
@@ -43,6 +46,8 @@ const snapshotMsPerGiB = 2 * 60_000;
 const previousBytesMax = 4 << 20;
 /** Maximum time that a shutdown waits for the last entries to be stored. */
 const stopMsMax = 2000;
+/** Maximum time that the backup job waits for a request of its own to commit. */
+const commitMsMax = 5000;
 
 /** Maximum number of file names in a log line. */
 const loggedFilesMax = 10;
@@ -63,6 +68,11 @@ interface BackupsOptions {
   readonly logger: Logger;
 }
 
+interface Proposer {
+  readonly raft: RaftLoop;
+  readonly requests: Pick<Requests, "proposeInternal">;
+}
+
 export class Backups {
   readonly #options: BackupsOptions;
   readonly #entries = new CommittedEntries();
@@ -78,6 +88,7 @@ export class Backups {
   #jobStartedMs = 0;
   #isLate = false;
   #raft: RaftLoop | null = null;
+  #requests: Proposer["requests"] | null = null;
   #leaderCheck: LeaderCheck | null = null;
   /**
    * Whether this process has already verified or written the backup's newest snapshot. If so, it does not read the
@@ -85,8 +96,7 @@ export class Backups {
    */
   #isSnapshotChecked = false;
   #timer: NodeJS.Timeout | undefined;
-  /** Called when the apply thread reports progress. */
-  #onProgress: () => void = () => {};
+  readonly #events = new EventEmitter<{ progress: [] }>();
 
   /** Throws `BackupError` if the backup location is invalid. */
   constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "log" | "ready">) {
@@ -100,7 +110,7 @@ export class Backups {
     this.#bufferPreviousEntries(storage);
   }
 
-  start(raft: RaftLoop, query: BackupQuery): void {
+  start({ raft, requests }: Proposer, query: BackupQuery): void {
     const { config, destination, logger } = this.#options;
     logger.info("continuous backup is enabled", {
       "backup-to": config.backupTo,
@@ -108,6 +118,7 @@ export class Backups {
     });
     this.#leaderCheck = new LeaderCheck(query, logger);
     this.#raft = raft;
+    this.#requests = requests;
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
@@ -129,7 +140,7 @@ export class Backups {
   /** Called when the apply thread reports progress. */
   applied(): void {
     this.#entries.applied(this.#options.progress, performance.now());
-    this.#onProgress();
+    this.#events.emit("progress");
   }
 
   /** Whether this member is the leader and has applied everything from earlier terms. */
@@ -194,6 +205,10 @@ export class Backups {
         return this.#entries.from(request.index);
       case "lineage":
         return this.#options.history.segments;
+      case "lastRequest":
+        return this.#entries.lastRequestAt(request.index);
+      case "noOp":
+        return this.#proposeNoOp();
       case "snapshot":
         return this.#openSnapshot();
       case "chunk":
@@ -204,11 +219,27 @@ export class Backups {
     }
   }
 
-  async #openSnapshot(): Promise<Point> {
-    const file = await this.#options.snapshots.openFile();
-    this.#snapshotChunks = file.chunks();
+  /** Proposes to list the alarms, as `etcdctl alarm list` does. Every member, including etcd, applies that in any state. */
+  async #proposeNoOp(): Promise<void> {
+    if (!this.#isCaughtUpLeader) throw new Error("the member is no longer the leader");
+    const applied = this.#appliedUpTo(this.#options.progress.appliedIndex + 1, AbortSignal.timeout(commitMsMax));
+    this.#requests!.proposeInternal(RequestField.Alarm, encodeAlarmRequest({ action: AlarmAction.GET }));
+    await applied.catch(() => {
+      throw new Error("the backup cannot resume until the cluster commits a request");
+    });
+  }
+
+  async #openSnapshot(): Promise<OpenedSnapshot> {
+    // By the time a large database has been sized, the buffer may have dropped the snapshot's entries.
+    let lastRequest = null as EntryDigest | null;
+    const file = await this.#options.snapshots.openFile(false, (at) => (lastRequest = this.#entries.lastRequestAt(at)));
     const { index, revision } = file.state;
-    return { index, revision, timeMs: Date.now() };
+    if (lastRequest === null) {
+      file.drop();
+      throw new Error(`snapshot abandoned: the last request up to entry ${index} is unknown`);
+    }
+    this.#snapshotChunks = file.chunks();
+    return { index, revision, timeMs: Date.now(), lastRequest };
   }
 
   #stateChanged(state: BackupState): void {
@@ -285,20 +316,14 @@ export class Backups {
   async #stopJob(): Promise<void> {
     let timer: NodeJS.Timeout | undefined;
     const timeout = new Promise<void>((resolve) => (timer = setTimeout(resolve, stopMsMax)));
-    await Promise.race([timeout, this.#allApplied()]);
+    await Promise.race([timeout, this.#appliedUpTo(this.#raft!.commitIndex)]);
     this.#post({ type: "stop" });
     await Promise.race([timeout, this.#jobExited]);
     clearTimeout(timer);
   }
 
-  #allApplied(): Promise<void> {
-    const { commitIndex } = this.#raft!;
-    return new Promise((resolve) => {
-      this.#onProgress = () => {
-        if (this.#options.progress.appliedIndex >= commitIndex) resolve();
-      };
-      this.#onProgress();
-    });
+  async #appliedUpTo(index: number, signal?: AbortSignal): Promise<void> {
+    while (this.#options.progress.appliedIndex < index) await once(this.#events, "progress", { signal });
   }
 }
 

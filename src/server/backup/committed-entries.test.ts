@@ -120,3 +120,22 @@ test("never labels entries with the revision of a snapshot that superseded them"
   entries.applied({ appliedIndex: 99, revision: 80 }, 0);
   assert.equal(entries.from(0), null);
 });
+
+test("knows the last request before any buffered entry, unless a peer's snapshot has replaced it", () => {
+  const entries = new CommittedEntries();
+  const indexes = (...at: number[]): unknown => at.map((index) => entries.lastRequestAt(index)?.index ?? null);
+  entries.add(batchOf(1, 1, 0), 1000);
+  entries.add(batchOf(2, 2, 1 << 20), 1000);
+  entries.applied({ appliedIndex: 3, revision: 3 }, 0);
+  entries.add(batchOf(4, 1, 0), 1000);
+  entries.add(batchOf(5, 1), 1000);
+  assert.deepEqual(indexes(0, 1, 2, 3, 4, 5, 6), [0, 0, 2, 3, 3, 5, null]);
+  const third = entries.lastRequestAt(3);
+  entries.applied({ appliedIndex: 4, revision: 3 }, 61_000);
+  assert.equal(entries.from(0)!.firstIndex, 4);
+  assert.deepEqual(indexes(2, 3, 4, 5), [null, 3, 3, 5]);
+  assert.deepEqual(entries.lastRequestAt(4), third);
+  entries.add(batchOf(100, 1, 0), 1000);
+  entries.add(batchOf(101, 1), 1000);
+  assert.deepEqual(indexes(5, 99, 100, 101), [null, null, null, 101]);
+});

@@ -7,7 +7,17 @@
  */
 import type { ApplyProgress } from "../../apply/index.js";
 import { bufferBytes, type EntryBatch } from "../../platform/base/index.js";
-import { encodeBatches, type EntriesPart, type Point, type TimedBatch } from "../../backup/index.js";
+import {
+  batchesBetween,
+  encodeBatches,
+  hasRequest,
+  lastRequestIn,
+  noRequest,
+  type EntriesPart,
+  type EntryDigest,
+  type Point,
+  type TimedBatch,
+} from "../../backup/index.js";
 
 const bytesMax = bufferBytes("backupEntries");
 /** Entries older than `keptMs` are dropped while the buffer holds more than `keptBytes`. */
@@ -36,6 +46,8 @@ export class CommittedEntries {
   /** Batches of committed Raft entries that the apply thread has not yet reported as applied. */
   #applying: TimedBatch[] = [];
   #lastIndex = 0;
+  /** Identifies the last request before the buffered entries. Its digest is computed only when it is needed. */
+  #droppedRequest: () => EntryDigest | null = () => noRequest;
 
   add(batch: EntryBatch, timeMs: number): void {
     // A gap in the indexes means that a peer's snapshot replaced the missing entries.
@@ -48,6 +60,7 @@ export class CommittedEntries {
     this.#spans.length = 0;
     this.#applying = [];
     this.#bytes = 0;
+    this.#droppedRequest = () => null;
   }
 
   applied({ appliedIndex, revision }: Pick<ApplyProgress, "appliedIndex" | "revision">, appliedMs: number): void {
@@ -55,8 +68,8 @@ export class CommittedEntries {
     if (appliedIndex > this.#lastIndex) return this.#clear();
     const first = this.#applying[0];
     if (first === undefined || first.batch.firstIndex > appliedIndex) return;
-    const batches = between(this.#applying, 0, appliedIndex);
-    this.#applying = between(this.#applying, appliedIndex + 1, this.#lastIndex);
+    const batches = batchesBetween(this.#applying, 0, appliedIndex);
+    this.#applying = batchesBetween(this.#applying, appliedIndex + 1, this.#lastIndex);
     const bytes = batches.reduce((sum, { batch }) => sum + batchOverheadBytes + batch.bytes.length, 0);
     const { timeMs } = batches.at(-1)!;
     const { firstIndex } = first.batch;
@@ -68,11 +81,23 @@ export class CommittedEntries {
   #trim(nowMs: number): void {
     let dropped = 0;
     for (; dropped < this.#spans.length - 1; dropped++) {
-      const { bytes, appliedMs } = this.#spans[dropped]!;
+      const { batches, bytes, appliedMs } = this.#spans[dropped]!;
       if (this.#bytes <= (nowMs - appliedMs > keptMs ? keptBytes : bytesMax)) break;
       this.#bytes -= bytes;
+      const last = batches.findLast(({ batch }) => hasRequest(batch));
+      if (last !== undefined) this.#droppedRequest = () => lastRequestIn([last]);
     }
     if (dropped > 0) this.#spans.splice(0, dropped);
+  }
+
+  /** Identifies the last request at or before `index`. Returns null if it is unknown. */
+  lastRequestAt(index: number): EntryDigest | null {
+    const firstIndex = this.#spans[0]?.firstIndex ?? this.#applying[0]?.batch.firstIndex ?? this.#lastIndex + 1;
+    if (index < firstIndex - 1 || index > this.#lastIndex) return null;
+    let request = lastRequestIn(this.#applying, index);
+    for (let i = this.#spans.findLastIndex((span) => span.firstIndex <= index); request === null && i >= 0; i--)
+      request = lastRequestIn(this.#spans[i]!.batches, index);
+    return request ?? this.#droppedRequest();
   }
 
   /** Returns applied entries from `index` on, or from the oldest that is buffered; null if there are none. */
@@ -80,7 +105,7 @@ export class CommittedEntries {
     const found = this.#spans.findLastIndex(({ firstIndex }) => firstIndex <= index);
     let last = this.#spans[Math.max(found, 0)];
     if (last === undefined || last.index < index) return null;
-    const batches = between(last.batches, index, last.index);
+    const batches = batchesBetween(last.batches, index, last.index);
     let { bytes } = last;
     const later = this.#spans.slice(Math.max(found, 0) + 1);
     const backlogBytes = later.reduce((sum, span) => sum + span.bytes, 0);
@@ -95,14 +120,4 @@ export class CommittedEntries {
     const { firstIndex } = batches[0]!.batch;
     return { firstIndex, index: last.index, revision, timeMs, bytes: encodeBatches(batches) };
   }
-}
-
-/** Returns the entries with `first <= index <= last`. */
-function between(batches: readonly TimedBatch[], first: number, last: number): TimedBatch[] {
-  return batches
-    .filter(({ batch }) => batch.lastIndex >= first && batch.firstIndex <= last)
-    .map(({ batch, timeMs }) => ({
-      batch: batch.slice(Math.max(first, batch.firstIndex), Math.min(last, batch.lastIndex)),
-      timeMs,
-    }));
 }

@@ -189,7 +189,7 @@ export class EtcdServer {
     network.followWal(wal.handle);
     core.start();
     this.divergence?.start();
-    this.#backups?.start(core.raft, backupQueryOf(network, core.cluster.view));
+    this.#backups?.start(core, backupQueryOf(network, core.cluster.view));
     void this.#disk.poll();
   }
 

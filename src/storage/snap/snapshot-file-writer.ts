@@ -63,6 +63,15 @@ export class SnapshotFileWriter {
     this.#sources = bucketSources(read);
   }
 
+  /** The last Raft entry that the pinned state has applied. */
+  get index(): number {
+    return this.#metaNumber(metaKey.consistentIndex);
+  }
+
+  #metaNumber(key: Uint8Array): number {
+    return decodeUint64(this.#read.get(Bucket.Meta, key) ?? new Uint8Array(8));
+  }
+
   /** Runs the sizing pass, which must complete before `write`. */
   size(): Generator<undefined, BoltLayout> {
     return sizeBuckets(this.#sources);
@@ -70,14 +79,12 @@ export class SnapshotFileWriter {
 
   /** Describes the pinned state, for a file of `fileBytes` bytes. */
   stateOf(fileBytes: number): SnapshotState {
-    const meta = (key: Uint8Array): Uint8Array | undefined => this.#read.get(Bucket.Meta, key);
-    const number = (key: Uint8Array): number => decodeUint64(meta(key) ?? new Uint8Array(8));
     return {
       fileBytes,
-      index: number(metaKey.consistentIndex),
-      term: number(metaKey.term),
+      index: this.index,
+      term: this.#metaNumber(metaKey.term),
       revision: this.#revision(),
-      confState: meta(metaKey.confState) ?? noBytes,
+      confState: this.#read.get(Bucket.Meta, metaKey.confState) ?? noBytes,
       members: this.#rows(Bucket.Members).map(({ value }) => value),
       removedMembers: this.#rows(Bucket.MembersRemoved).map(({ key }) => key),
       clusterVersion: this.#read.get(Bucket.Cluster, clusterVersionKey) ?? null,
