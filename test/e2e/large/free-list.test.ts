@@ -199,6 +199,7 @@ class Soak {
     const settings = { initialWindowSize: 4 * mib };
     const session = http2.connect(`http://127.0.0.1:${this.member.port}`, { settings }).on("error", () => {});
     try {
+      await this.#bounded(once(session, "connect"));
       const headers = { ":method": "POST", "content-type": "application/grpc", te: "trailers" };
       const stream = session.request({ ...headers, ":path": "/etcdserverpb.Maintenance/Snapshot" });
       const status = new Promise((resolve) => {
