@@ -108,6 +108,25 @@ describe("the same history", () => {
     assert.deepEqual(cluster.failures, []);
   });
 
+  for (const hasGap of [false, true]) {
+    test(`gets a snapshot ${hasGap ? "after a gap " : ""}from an idle leader that has applied no request`, async () => {
+      const cluster = await backedUp();
+      const deposed = cluster.job;
+      cluster.put(3);
+      if (hasGap) cluster.overflow();
+      cluster.catchUp(1);
+      // The deposed leader stores its successor's first entry.
+      cluster.elect(1).leader = 0;
+      deposed.stop();
+      await deposed.run();
+      cluster.leader = 1;
+      await cluster.poll(hasGap ? 0 : hour);
+      await cluster.sync();
+      await assertCurrent(cluster);
+      assert.deepEqual([cluster.store.named(".db").length, cluster.failures], [2, []]);
+    });
+  }
+
   test("is not reported as restorable while the request that ends a gap cannot be committed", async (t) => {
     const cluster = await backedUp();
     t.mock.method(cluster, "proposeNoOp", () => Promise.reject(new Error("no quorum")));

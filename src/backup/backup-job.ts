@@ -494,7 +494,10 @@ export class BackupJob {
 
   async #storeSnapshot(history: string): Promise<void> {
     const { source, monotonicMs } = this.#options;
-    const lastEntryMs = this.#pending.at(-1)?.timeMs ?? this.#claim!.head.endTimeMs;
+    const { endIndex, endTimeMs } = this.#claim!.head;
+    const { index: lastIndex, timeMs: lastEntryMs } = this.#pending.at(-1) ?? { index: endIndex, timeMs: endTimeMs };
+    // A snapshot must name its last request. The member may have applied none, if its predecessor stored all entries.
+    if ((await source.lastRequestAt(lastIndex)) === null) await source.proposeNoOp();
     const snapshot = await source.snapshot();
     const { index, revision, timeMs } = snapshot;
     // Even if the clock has gone back, a snapshot must not look older than the entries in it.

@@ -27,7 +27,7 @@ export type ToSnapshots =
 export type FromSnapshots =
   /** `error` is null if the transfer succeeded or was canceled. */
   | { readonly type: "ended"; readonly transfer: number; readonly error: string | null }
-  /** Reports the last Raft entry that a file will hold. Sizing the file, which follows, can take minutes. */
+  /** Reports the last Raft entry that a file will hold. Verifying and sizing it can then take minutes. */
   | { readonly type: "pinned"; readonly transfer: number; readonly index: number }
   /** Reports the length of a bbolt file, before any of it is sent. */
   | { readonly type: "sized"; readonly fileBytes: number }

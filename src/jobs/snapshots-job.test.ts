@@ -8,7 +8,7 @@ import { silentLogger } from "../platform/base/index.js";
 import { createTemporaryDir } from "../platform/base/temporary-dir.test-support.js";
 import { BoltFile, checkBolt } from "../storage/bolt/index.js";
 import { decodeSnapshotResponse } from "../proto/index.js";
-import { LmdbBackend, lmdbBackendDefaults, PinnedReader } from "../storage/backend/index.js";
+import { LmdbBackend, lmdbBackendDefaults, PinnedReader, type PinnedRead } from "../storage/backend/index.js";
 import type { FromSnapshots } from "./snapshot-messages.js";
 import { JobPool } from "./job-pool.js";
 import { SnapshotsJob, type SnapshotDependencies } from "./snapshots-job.js";
@@ -141,6 +141,20 @@ class Harness extends EventEmitter {
 let harness: Harness;
 beforeEach(() => (harness = new Harness()));
 afterEach(() => harness.job.handle({ type: "stop" }));
+
+test("reports the index of a file before it verifies the records", async (t) => {
+  const reader = new PinnedReader(join(directory, "db"));
+  const read = reader.pin();
+  const postedFirst = new Promise((resolve) => {
+    t.mock.method(Object.getPrototypeOf(read) as PinnedRead, "verifyRecords", async () => resolve([...harness.posts]));
+  });
+  read.release();
+  await reader.close();
+  await harness.job.handle({ type: "file", transfer: 1, isLmdb: true });
+  assert.deepEqual(await postedFirst, [{ type: "pinned", transfer: 1, index }]);
+  await harness.job.handle({ type: "cancel", transfer: 1 });
+  await harness.ended();
+});
 
 test("a snapshot holds the state of the commit at which it started", async () => {
   harness.clientsRead = false;

@@ -15,6 +15,7 @@ import type { BoltLayout } from "../storage/bolt/index.js";
 import { StoreCorruptError, type PinnedFile, type PinnedRead, type PinnedReader } from "../storage/backend/index.js";
 import type { FromSnapshots, ToSnapshots } from "./snapshot-messages.js";
 import {
+  appliedIndexOf,
   digestBytes,
   snapshotChunkBytes,
   SnapshotFileWriter,
@@ -178,6 +179,8 @@ export class SnapshotsJob {
     open.transfers++;
     const { file, read } = (transfer.isLmdb ? open.reader.pinFile() : null) ?? { file: null, read: open.reader.pin() };
     try {
+      if (transfer.callId === null)
+        this.#dependencies.post({ type: "pinned", transfer: transfer.id, index: appliedIndexOf(read) });
       // The LMDB file is sent without being interpreted. A conversion verifies each record only as it sends it.
       if (file !== null || open.reader.isUnverified) await read.verifyRecords(() => this.#pause(transfer));
       if (transfer.callId === null) await this.#sendFile(transfer, read, file);
@@ -228,7 +231,6 @@ export class SnapshotsJob {
   /** Sends the database to the main thread, either as the LMDB file itself or converted to a bbolt file. */
   async #sendFile(transfer: Transfer, read: PinnedRead, file: PinnedFile | null): Promise<void> {
     const writer = new SnapshotFileWriter(read);
-    this.#dependencies.post({ type: "pinned", transfer: transfer.id, index: writer.index });
     if (file !== null) return this.#sendChunks(transfer, writer.stateOf(file.bytes), file.chunks(snapshotChunkBytes));
     const layout = await this.#size(transfer, writer.size());
     await this.#sendChunks(transfer, writer.stateOf(layout.fileBytes), writer.write(layout));

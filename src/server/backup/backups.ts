@@ -230,7 +230,7 @@ export class Backups {
   }
 
   async #openSnapshot(): Promise<OpenedSnapshot> {
-    // By the time a large database has been sized, the buffer may have dropped the snapshot's entries.
+    // By the time a large database has been verified and sized, the buffer may have dropped the snapshot's entries.
     let lastRequest = null as EntryDigest | null;
     const file = await this.#options.snapshots.openFile(false, (at) => (lastRequest = this.#entries.lastRequestAt(at)));
     const { index, revision } = file.state;

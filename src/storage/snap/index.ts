@@ -38,6 +38,6 @@ export {
   valueOf,
   type SnapshotPosition,
 } from "./snapshot-file.js";
-export { snapshotChunkBytes, SnapshotFileWriter, type SnapshotState } from "./snapshot-file-writer.js";
+export { appliedIndexOf, snapshotChunkBytes, SnapshotFileWriter, type SnapshotState } from "./snapshot-file-writer.js";
 export { digestBytes, SnapshotWriter, windowBytes } from "./snapshot-writer.js";
 export { etcdQuotaFor } from "./etcd-quota.js";

@@ -54,6 +54,10 @@ export function bucketSources(read: PinnedRead): BucketSource[] {
   }));
 }
 
+/** Returns the index of the last Raft entry that the pinned state has applied. */
+export const appliedIndexOf = (read: PinnedRead): number =>
+  decodeUint64(read.get(Bucket.Meta, metaKey.consistentIndex) ?? new Uint8Array(8));
+
 export class SnapshotFileWriter {
   readonly #read: PinnedRead;
   readonly #sources: readonly BucketSource[];
@@ -63,15 +67,6 @@ export class SnapshotFileWriter {
     this.#sources = bucketSources(read);
   }
 
-  /** The last Raft entry that the pinned state has applied. */
-  get index(): number {
-    return this.#metaNumber(metaKey.consistentIndex);
-  }
-
-  #metaNumber(key: Uint8Array): number {
-    return decodeUint64(this.#read.get(Bucket.Meta, key) ?? new Uint8Array(8));
-  }
-
   /** Runs the sizing pass, which must complete before `write`. */
   size(): Generator<undefined, BoltLayout> {
     return sizeBuckets(this.#sources);
@@ -79,12 +74,14 @@ export class SnapshotFileWriter {
 
   /** Describes the pinned state, for a file of `fileBytes` bytes. */
   stateOf(fileBytes: number): SnapshotState {
+    const meta = (key: Uint8Array): Uint8Array | undefined => this.#read.get(Bucket.Meta, key);
+    const number = (key: Uint8Array): number => decodeUint64(meta(key) ?? new Uint8Array(8));
     return {
       fileBytes,
-      index: this.index,
-      term: this.#metaNumber(metaKey.term),
+      index: appliedIndexOf(this.#read),
+      term: number(metaKey.term),
       revision: this.#revision(),
-      confState: this.#read.get(Bucket.Meta, metaKey.confState) ?? noBytes,
+      confState: meta(metaKey.confState) ?? noBytes,
       members: this.#rows(Bucket.Members).map(({ value }) => value),
       removedMembers: this.#rows(Bucket.MembersRemoved).map(({ key }) => key),
       clusterVersion: this.#read.get(Bucket.Cluster, clusterVersionKey) ?? null,
