@@ -23,8 +23,6 @@ const stricter: readonly (readonly [RegExp, string])[] = [
   [/time without seconds/, "x509: malformed validity"],
   [/empty key usage/, "parent certificate cannot sign this kind of certificate"],
   [/leaf: key P-224/, "tls: unsupported certificate curve (P-224)"],
-  // An intermediate that has its issuer's name and no key identifiers to distinguish the two.
-  [/^(?=.*issuer: (subject of the root|empty subject))(?=.*(key ID|version [12]))/, "certificate signature failure"],
   [/presents 16 old keys/, "certificate signed by unknown authority"],
   [/names with a trailing dot/, "certificate is valid for localhost."],
   // Go does not enforce this exclusion.

@@ -59,6 +59,10 @@ const chainChanges: Readonly<Record<string, Change>> = {
   "RSA-PSS with a short salt": signWithPss("sha256", 20),
   "no key IDs at all": ({ path }) => path.forEach((one) => (one.hasKeyIds = false)),
   "policy A everywhere": ({ path }) => path.forEach(certificateChanges["policy A"]!),
+  "four more CAs with the root's name": ({ path }) => {
+    const { subject } = path.at(-1)!;
+    path.splice(-1, 0, ...[0, 1, 2, 3].map((i) => ({ ...draft(`upper${i}`, 40 + i, true), subject })));
+  },
   "leaf has its issuer's name": ({ path }) => void (path[0]!.subject = path[1]!.subject),
   "leaf has its issuer's key": ({ path }) => void (path[0]!.owner = path[1]!.owner),
   "presents only the leaf": set({ presented: (path) => path.slice(0, 1) }),
@@ -72,6 +76,9 @@ const chainChanges: Readonly<Record<string, Change>> = {
   ]),
   "presents an expired issuer first": insert("presented", 1, variantOf(1, expired)),
   "presents the issuer's old key first": insert("presented", 1, variantOf(1, { owner: "old" })),
+  "presents an old key of every issuer first": insert("presented", 1, (path) =>
+    path.slice(1, -1).map(([one, issuer]) => [{ ...one, serial: Buffer.of(99), owner: `old ${one.owner}` }, issuer]),
+  ),
   "presents a cross-signed issuer first": insert("presented", 1, (path) => [[path[1]![0], unrelatedCa()]]),
   "presents 16 old keys of the issuer first": insert("presented", 1, (path) =>
     Array.from({ length: 16 }, (_, i) => variantOf(1, { owner: `old${i}` })(path)[0]!),
@@ -208,6 +215,12 @@ const knownCombinations: readonly (readonly string[])[] = [
   ["trusts only the leaf", "leaf: expired"],
   ["no key IDs at all", "trusts the root's old key too"],
   ["no key IDs at all", "presents the issuer's old key first"],
+  ["no key IDs at all", "issuer: subject of the root"],
+  ["no key IDs at all", "four more CAs with the root's name"],
+  ["no key IDs at all", "four more CAs with the root's name", "presents issuers in reverse"],
+  ["no key IDs at all", "four more CAs with the root's name", "issuer: forged signature"],
+  ["no key IDs at all", "four more CAs with the root's name", "presents an old key of every issuer first"],
+  ["leaf: authority key ID with an old serial", "issuer: subject of the root"],
   ["no key IDs at all", "leaf has its issuer's name"],
   ["no key IDs at all", "leaf has its issuer's name", "leaf: forged signature"],
   ["issuer: empty subject", "leaf has its issuer's name"],

@@ -1,15 +1,13 @@
-//! Verifies a presented chain. AWS-LC builds the path and checks signatures, validity and policies. Go's additional
-//! rules are then applied to that path, including its trust anchor.
-//!
-//! AWS-LC follows the first issuer that has the right name, whereas Go tries them all. The difference matters during a
-//! CA rotation, so AWS-LC is called once for each plausible anchor and each choice of first intermediate.
+//! Verifies a presented chain. As in Go, every path from the leaf to a trust anchor is a candidate, because several
+//! issuers have the same name during a CA rotation. AWS-LC checks a path's signatures, validity and policies. Go's
+//! additional rules are then applied to that path, including its anchor.
 
-use super::libcrypto::{self, KeyIds, PathError};
+use super::libcrypto;
 use super::{Certificate, KeyType, Roots};
 
-/// Maximum number of calls to AWS-LC for one presented chain.
-const ATTEMPTS_MAX: usize = 64;
-/// Maximum number of intermediates that are considered. Any client can send them, and each attempt parses them all.
+/// Maximum number of issuers that are tried for one presented chain, the same as Go's limit on signature checks.
+const ATTEMPTS_MAX: usize = 100;
+/// Maximum number of intermediates that are considered. Any client can send them, and a path can contain them all.
 const INTERMEDIATES_MAX: usize = 16;
 /// Maximum number of possible causes in one error.
 const HINTS_MAX: usize = 4;
@@ -87,19 +85,101 @@ impl Roots {
             .filter(|one| is_usable(one, false))
             .take(INTERMEDIATES_MAX)
             .collect();
-        let mut failure = None;
-        for (key_ids, anchor, first) in attempts(&anchors, intermediates.len()).take(ATTEMPTS_MAX) {
-            let ordered = [&intermediates[first..], &intermediates[..first]].concat();
-            match libcrypto::validate_path(leaf, &ordered, anchor, key_ids, now) {
-                Ok(path) => match check_path(&path, purpose) {
-                    Ok(()) => return Ok(()),
-                    Err(error) => failure = failure.or(Some(error)),
-                },
-                Err(PathError::NoIssuer) => {}
-                Err(PathError::Other(cause)) => hints.push(cause),
-            }
+        let mut search = Search {
+            anchors: &anchors,
+            intermediates: &intermediates,
+            purpose,
+            now,
+            attempts: 0..ATTEMPTS_MAX,
+            hints,
+            failure: None,
+        };
+        if search.completes(&[leaf]) {
+            return Ok(());
         }
-        Err(failure.unwrap_or_else(|| unknown_authority(hints)))
+        Err(search
+            .failure
+            .unwrap_or_else(|| unknown_authority(search.hints)))
+    }
+}
+
+/// A depth-first search for a valid path. It follows names. As in Go, key identifiers decide only the order.
+struct Search<'a> {
+    anchors: &'a [&'a Certificate],
+    intermediates: &'a [&'a Certificate],
+    purpose: Purpose,
+    now: i64,
+    /// The attempts that remain.
+    attempts: std::ops::Range<usize>,
+    hints: Vec<String>,
+    /// The error of the first path that only Go's rules have rejected.
+    failure: Option<ChainError>,
+}
+
+impl<'a> Search<'a> {
+    /// Returns whether a valid path begins with `start`, whose first certificate is the leaf.
+    fn completes(&mut self, start: &[&'a Certificate]) -> bool {
+        let child = start[start.len() - 1];
+        let anchors = self.anchors.iter().map(|one| (*one, true));
+        let is_unused = |one: &&&Certificate| !start.iter().any(|below| is_same_entity(below, one));
+        let intermediates = self
+            .intermediates
+            .iter()
+            .filter(is_unused)
+            .map(|one| (*one, false));
+        let mut candidates: Vec<_> = anchors
+            .chain(intermediates)
+            .filter(|(one, _)| one.subject == child.issuer)
+            .map(|(one, is_anchor)| (KeyIdFit::of(child, one), one, is_anchor))
+            .collect();
+        candidates.sort_by_key(|(fit, ..)| *fit);
+        candidates.iter().any(|&(fit, issuer, is_anchor)| {
+            if self.attempts.next().is_none() {
+                return false;
+            }
+            let path = [start, &[issuer]].concat();
+            if is_anchor {
+                return self.is_valid(&path);
+            }
+            // The validation checks all signatures, so an earlier check is useful only to choose between issuers.
+            let is_sole = candidates
+                .iter()
+                .filter(|(other, ..)| *other == fit)
+                .count()
+                == 1;
+            (is_sole || self.passes(libcrypto::check_signature(child, issuer)))
+                && self.completes(&path)
+        })
+    }
+
+    fn is_valid(&mut self, path: &[&Certificate]) -> bool {
+        self.passes(libcrypto::validate_path(path, self.now))
+            && check_path(path, self.purpose)
+                .map_err(|error| self.failure.get_or_insert(error))
+                .is_ok()
+    }
+
+    /// Returns whether a check by AWS-LC has passed, and otherwise keeps the cause as a hint.
+    fn passes(&mut self, result: Result<(), String>) -> bool {
+        result.map_err(|cause| self.hints.push(cause)).is_ok()
+    }
+}
+
+/// How a candidate's key identifier compares with the one that a certificate names, from most to least promising.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum KeyIdFit {
+    Same,
+    OneIsAbsent,
+    Different,
+}
+
+impl KeyIdFit {
+    fn of(child: &Certificate, issuer: &Certificate) -> KeyIdFit {
+        match (&child.extensions.issuer_key_id, &issuer.extensions.key_id) {
+            (wanted, actual) if wanted == actual => KeyIdFit::Same,
+            (wanted, actual) if wanted.is_empty() || actual.is_empty() => KeyIdFit::OneIsAbsent,
+            _ => KeyIdFit::Different,
+        }
     }
 }
 
@@ -113,18 +193,6 @@ fn unknown_authority(mut hints: Vec<String>) -> ChainError {
             "{UNKNOWN_AUTHORITY} (possibly because of {})",
             hints.join(", or ")
         ),
-    })
-}
-
-/// Yields the combinations to try: key identifier mode, anchor and first intermediate. Go uses key identifiers only to
-/// order the candidates, so they are ignored in a second round.
-fn attempts<'a>(
-    anchors: &[&'a Certificate],
-    intermediates: usize,
-) -> impl Iterator<Item = (KeyIds, &'a Certificate, usize)> {
-    (0..intermediates.max(1)).flat_map(move |first| {
-        let round = move |key_ids| anchors.iter().map(move |anchor| (key_ids, *anchor, first));
-        round(KeyIds::MustMatch).chain(round(KeyIds::Ignored))
     })
 }
 
@@ -202,9 +270,6 @@ fn check_path(path: &[&Certificate], purpose: Purpose) -> Result<(), ChainError>
 /// Checks the certificates below `issuer` in the path. `issuer` signed the last of them.
 fn check_issued(issuer: &Certificate, below: &[&Certificate]) -> Result<(), String> {
     let child = below[below.len() - 1];
-    if child.issuer != issuer.subject {
-        return Err("x509: issuer name does not match subject from issuing certificate".into());
-    }
     if !child.has_secure_signature {
         return Err(format!(
             "x509: cannot verify signature: insecure or unsupported algorithm in certificate {:?}",

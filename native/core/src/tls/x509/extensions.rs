@@ -22,6 +22,9 @@ pub struct Extensions {
     pub ip_addresses: Vec<IpAddr>,
     pub(super) emails: Vec<String>,
     pub(super) uris: Vec<String>,
+    /// The subject and authority key identifiers; empty if absent.
+    pub(super) key_id: Vec<u8>,
+    pub(super) issuer_key_id: Vec<u8>,
     /// The CA flag, or `None` if there is no basic constraints extension.
     pub(super) is_ca: Option<bool>,
     pub(super) path_length_max: Option<u64>,
@@ -63,7 +66,9 @@ impl Extensions {
         };
         let (name, is_handled) = match id {
             [0x55, 0x1d, 14] => {
-                never_critical("subject key identifier", value.read(OCTET_STRING).is_some())?
+                let key_id = value.read(OCTET_STRING);
+                self.key_id = key_id.unwrap_or_default().to_vec();
+                never_critical("subject key identifier", key_id.is_some())?
             }
             [0x55, 0x1d, 15] => ("key usage", self.key_usage(value)),
             [0x55, 0x1d, 17] => ("subject alternative names", self.alt_names(value)),
@@ -74,6 +79,7 @@ impl Extensions {
             [0x55, 0x1d, 33] => ("policy mappings", policy_mappings(value)),
             [0x55, 0x1d, 35] => {
                 let key_id = value.sequence().and_then(|mut parts| parts.optional(0x80));
+                self.issuer_key_id = key_id.flatten().unwrap_or_default().to_vec();
                 never_critical("authority key identifier", key_id.is_some())?
             }
             [0x55, 0x1d, 36] => ("policy constraints", policy_constraints(value)),

@@ -185,87 +185,83 @@ fn digest(hash: Hash) -> *const lc::EVP_MD {
     unsafe { get() }
 }
 
-/// Whether an authority key identifier must match the issuer.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum KeyIds {
-    MustMatch,
-    Ignored,
+/// Checks that the key of `issuer` has signed `certificate`.
+pub(super) fn check_signature(
+    certificate: &Certificate,
+    issuer: &Certificate,
+) -> Result<(), String> {
+    let parsed = parse(certificate)?;
+    Key::public(&issuer.public_key)
+        // SAFETY: the certificate and the key are alive.
+        .and_then(|key| succeeded(unsafe { lc::X509_verify(parsed.0, key.0.0) }))
+        .ok_or_else(|| describe(lc::X509_V_ERR_CERT_SIGNATURE_FAILURE))
 }
 
-pub(super) enum PathError {
-    /// No path leads to the anchor.
-    NoIssuer,
-    /// Any other failure, with AWS-LC's description.
-    Other(String),
-}
-
-/// Builds and validates a path to one anchor, and returns it, leaf first. Name constraints, critical extensions and
-/// extended key usages are left to the caller.
-pub(super) fn validate_path<'a>(
-    leaf: &'a Certificate,
-    intermediates: &[&'a Certificate],
-    anchor: &'a Certificate,
-    key_ids: KeyIds,
-    now: i64,
-) -> Result<Vec<&'a Certificate>, PathError> {
-    let all = [&[leaf], intermediates, &[anchor]].concat();
-    let parsed = all
+/// Validates a path of at least two certificates, from the leaf to the anchor. Name constraints, critical extensions
+/// and extended key usages are left to the caller.
+///
+/// It edits the extensions of its own parsed copies. Their signatures are unaffected, because AWS-LC verifies the bytes
+/// that it parsed.
+pub(super) fn validate_path(path: &[&Certificate], now: i64) -> Result<(), String> {
+    let parsed = path
         .iter()
         .map(|one| parse(one))
         .collect::<Result<Vec<_>, _>>()?;
-    let out_of_memory = || PathError::Other("\"out of memory\"".into());
-    rename_leaf(&parsed[0]).ok_or_else(out_of_memory)?;
-    remove_basic_constraints(&parsed[0]);
-    let validation = Validation::new(&parsed, key_ids, now).ok_or_else(out_of_memory)?;
-    let indexes = validation
-        .run()?
-        .into_iter()
-        .map(|found| parsed.iter().position(|one| one.0 == found));
-    let path: Option<Vec<_>> = indexes.map(|index| Some(all[index?])).collect();
-    let is_anchored =
-        |path: &Vec<&Certificate>| path.len() > 1 && path[path.len() - 1].der == anchor.der;
-    path.filter(is_anchored).ok_or(PathError::NoIssuer)
+    let out_of_memory = || describe(lc::X509_V_ERR_OUT_OF_MEM);
+    for (position, certificate) in (0..u8::MAX).zip(&parsed) {
+        link_to_next(certificate, position).ok_or_else(out_of_memory)?;
+    }
+    // Go ignores a leaf's basic constraints, whereas AWS-LC rejects CA:FALSE together with a path length.
+    remove_extension(&parsed[0], lc::NID_basic_constraints);
+    let validated = Validation::new(&parsed, now)
+        .ok_or_else(out_of_memory)?
+        .run()?;
+    // A safeguard, because the caller applies its own rules to `path`.
+    match parsed.iter().map(|one| one.0).eq(validated) {
+        true => Ok(()),
+        false => Err(describe(lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT)),
+    }
 }
 
-fn parse(certificate: &Certificate) -> Result<Owned<lc::X509>, PathError> {
+fn parse(certificate: &Certificate) -> Result<Owned<lc::X509>, String> {
     let der = &certificate.der;
     // SAFETY: the pointer and length describe `der`, which the result does not borrow.
     let parsed = unsafe { lc::d2i_X509(null_mut(), &mut der.as_ptr(), der.len() as c_long) };
-    Owned::new(parsed, lc::X509_free).ok_or_else(|| {
-        PathError::Other(format!(
-            "\"malformed certificate\" in {:?}",
-            certificate.common_name
-        ))
-    })
+    Owned::new(parsed, lc::X509_free)
+        .ok_or_else(|| format!("\"malformed certificate\" in {:?}", certificate.common_name))
 }
 
-/// Makes the leaf's subject differ from its issuer. AWS-LC would otherwise take it for self-signed and not look for the
-/// issuer, as Go does. The signature is unaffected, because AWS-LC verifies the bytes that it parsed.
-fn rename_leaf(leaf: &Owned<lc::X509>) -> Option<()> {
-    // SAFETY: the certificate is alive, and owns the name.
-    let subject = unsafe { lc::X509_get_subject_name(leaf.0) };
-    let (attribute, value) = (lc::NID_description, b"leaf");
-    // SAFETY: the name is alive, and the value, which has the stated length, is copied.
-    succeeded(unsafe {
-        lc::X509_NAME_add_entry_by_NID(
-            subject,
-            attribute,
-            lc::MBSTRING_ASC,
-            value.as_ptr(),
-            4,
-            -1,
-            0,
-        )
-    })
+/// Replaces the key identifiers with positions in the path. AWS-LC cannot be given a path: it builds one from the first
+/// issuers whose names and identifiers fit, and stops at a certificate that fits itself.
+fn link_to_next(certificate: &Owned<lc::X509>, position: u8) -> Option<()> {
+    // OCTET STRING, and SEQUENCE { [0] keyIdentifier }.
+    let (own, next) = ([0x04, 1, position], [0x30, 3, 0x80, 1, position + 1]);
+    replace_extension(certificate, lc::NID_subject_key_identifier, &own)?;
+    replace_extension(certificate, lc::NID_authority_key_identifier, &next)
 }
 
-/// Go ignores a leaf's basic constraints, whereas AWS-LC rejects CA:FALSE together with a path length.
-fn remove_basic_constraints(leaf: &Owned<lc::X509>) {
+fn replace_extension(certificate: &Owned<lc::X509>, id: c_int, der: &[u8]) -> Option<()> {
+    remove_extension(certificate, id);
+    // SAFETY: it has no preconditions.
+    let value = Owned::new(
+        unsafe { lc::ASN1_OCTET_STRING_new() },
+        lc::ASN1_OCTET_STRING_free,
+    )?;
+    // SAFETY: the string is alive, and the pointer and length describe `der`, which is copied.
+    succeeded(unsafe { lc::ASN1_OCTET_STRING_set(value.0, der.as_ptr(), der.len() as c_int) })?;
+    // SAFETY: the value is alive, and is copied.
+    let extension = unsafe { lc::X509_EXTENSION_create_by_NID(null_mut(), id, 0, value.0) };
+    let extension = Owned::new(extension, lc::X509_EXTENSION_free)?;
+    // SAFETY: both are alive, and the extension is copied.
+    succeeded(unsafe { lc::X509_add_ext(certificate.0, extension.0, -1) })
+}
+
+fn remove_extension(certificate: &Owned<lc::X509>, id: c_int) {
     // SAFETY: the certificate is alive.
-    let index = unsafe { lc::X509_get_ext_by_NID(leaf.0, lc::NID_basic_constraints, -1) };
+    let index = unsafe { lc::X509_get_ext_by_NID(certificate.0, id, -1) };
     if index >= 0 {
         // SAFETY: as above. The caller becomes the owner of the extension.
-        let removed = unsafe { lc::X509_delete_ext(leaf.0, index) };
+        let removed = unsafe { lc::X509_delete_ext(certificate.0, index) };
         drop(Owned::new(removed, lc::X509_EXTENSION_free));
     }
 }
@@ -280,21 +276,14 @@ struct Validation<'a> {
 
 impl<'a> Validation<'a> {
     /// `certificates` are the leaf, the intermediates and the anchor.
-    fn new(
-        certificates: &'a [Owned<lc::X509>],
-        key_ids: KeyIds,
-        now: i64,
-    ) -> Option<Validation<'a>> {
+    fn new(certificates: &'a [Owned<lc::X509>], now: i64) -> Option<Validation<'a>> {
         let (leaf, issuers) = certificates.split_first()?;
         let (intermediates, anchor) = issuers.split_at(issuers.len() - 1);
         let (untrusted, trusted) = (stack(intermediates)?, stack(anchor)?);
-        let mut flags = lc::X509_V_FLAG_PARTIAL_CHAIN
+        let flags = lc::X509_V_FLAG_PARTIAL_CHAIN
             | lc::X509_V_FLAG_TRUSTED_FIRST
             | lc::X509_V_FLAG_POLICY_CHECK
             | lc::X509_V_FLAG_IGNORE_CRITICAL;
-        if key_ids == KeyIds::Ignored {
-            flags |= lc::X509_V_FLAG_CB_ISSUER_CHECK;
-        }
         // SAFETY: it has no preconditions.
         let store = Owned::new(unsafe { lc::X509_STORE_new() }, lc::X509_STORE_free)?;
         // SAFETY: as above.
@@ -326,12 +315,18 @@ impl<'a> Validation<'a> {
     }
 
     /// Returns the addresses of the certificates in the path.
-    fn run(&self) -> Result<Vec<*mut lc::X509>, PathError> {
+    fn run(&self) -> Result<Vec<*mut lc::X509>, String> {
         // SAFETY: the context is initialized.
         if succeeded(unsafe { lc::X509_verify_cert(self.context.0) }).is_none() {
             // SAFETY: as above.
-            return Err(path_error(unsafe {
-                lc::X509_STORE_CTX_get_error(self.context.0)
+            let error = unsafe { lc::X509_STORE_CTX_get_error(self.context.0) };
+            return Err(describe(match error {
+                // Every issuer is present, so AWS-LC has passed over one for its extensions.
+                lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT
+                | lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY => {
+                    lc::X509_V_ERR_INVALID_EXTENSION
+                }
+                _ => error,
             }));
         }
         // SAFETY: after a success the context owns a chain.
@@ -359,11 +354,8 @@ unsafe extern "C" fn defer_to_caller(ok: c_int, context: *mut lc::X509_STORE_CTX
     let error = unsafe { lc::X509_STORE_CTX_get_error(context) };
     let is_deferred = matches!(
         error,
-        // Reported only for `KeyIds::Ignored`.
-        lc::X509_V_ERR_AKID_SKID_MISMATCH
-            | lc::X509_V_ERR_AKID_ISSUER_SERIAL_MISMATCH
-            // Go accepts a version 1 anchor that is not self-signed. `check_issuer` has approved every candidate.
-            | lc::X509_V_ERR_INVALID_CA
+        // Go accepts a version 1 or 2 anchor, which has no CA flag. `check_issuer` has approved every candidate.
+        lc::X509_V_ERR_INVALID_CA
             | lc::X509_V_ERR_PERMITTED_VIOLATION
             | lc::X509_V_ERR_EXCLUDED_VIOLATION
             | lc::X509_V_ERR_SUBTREE_MINMAX
@@ -374,17 +366,10 @@ unsafe extern "C" fn defer_to_caller(ok: c_int, context: *mut lc::X509_STORE_CTX
     c_int::from(ok == 1 || is_deferred)
 }
 
-fn path_error(error: c_int) -> PathError {
-    match error {
-        lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT
-        | lc::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
-        | lc::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
-        | lc::X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN => PathError::NoIssuer,
-        _ => {
-            // SAFETY: any number is allowed.
-            let text = unsafe { lc::X509_verify_cert_error_string(error.into()) };
-            // SAFETY: the result is a static C string.
-            PathError::Other(format!("{:?}", unsafe { CStr::from_ptr(text) }))
-        }
-    }
+/// Returns AWS-LC's description of an error, in quotes.
+fn describe(error: c_int) -> String {
+    // SAFETY: any number is allowed.
+    let text = unsafe { lc::X509_verify_cert_error_string(error.into()) };
+    // SAFETY: the result is a static C string.
+    format!("{:?}", unsafe { CStr::from_ptr(text) })
 }
