@@ -17,7 +17,15 @@ import {
 } from "../../backup/index.js";
 import type { EntryBatch, Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
-import type { BackupRequest, FromBackup, JobPool, OpenedSnapshot, SnapshotClient, ToBackup } from "../../jobs/index.js";
+import type {
+  BackupRequest,
+  FromBackup,
+  JobPool,
+  OpenedSnapshot,
+  OutgoingSnapshot,
+  SnapshotClient,
+  ToBackup,
+} from "../../jobs/index.js";
 import { memberIdText } from "../../state/membership/index.js";
 import type { Registry, Value } from "../../platform/metrics/index.js";
 import { AlarmAction, encodeAlarmRequest, RequestField } from "../../proto/index.js";
@@ -83,7 +91,8 @@ export class Backups {
   /** Message port to the thread that runs the backup job; null if no job is running. */
   #port: MessagePort | null = null;
   #jobExited: Promise<void> = Promise.resolve();
-  #snapshotChunks: AsyncGenerator<Uint8Array, void> | null = null;
+  /** The snapshot that the running job has opened. */
+  #snapshot: { readonly file: OutgoingSnapshot; readonly chunks: AsyncGenerator<Uint8Array, void> } | null = null;
   #state = idle;
   #jobStartedMs = 0;
   #isLate = false;
@@ -152,7 +161,7 @@ export class Backups {
   #tick(): void {
     const isLeader = this.#isCaughtUpLeader;
     if (isLeader && this.#port === null) this.#startJob();
-    if (!isLeader) this.#post({ type: "stop" });
+    if (!isLeader) this.#requestStop();
     this.#leaderCheck!.tick(this.#raft!.isLeader ? 0n : this.#raft!.leader);
     this.#report(isLeader);
   }
@@ -163,7 +172,7 @@ export class Backups {
     this.#port = port1;
     this.#state = idle;
     this.#jobStartedMs = Date.now();
-    port1.on("message", (message: FromBackup) => this.#onMessage(message));
+    port1.on("message", (message: FromBackup) => this.#onMessage(message, port1));
     const init = {
       location: config.backupTo,
       environment: { ...environment },
@@ -180,26 +189,27 @@ export class Backups {
       .then(() => {
         port1.close();
         this.#port = null;
-        void this.#snapshotChunks?.return();
+        this.#dropSnapshot();
       });
   }
 
-  #post(message: ToBackup, transfer: readonly ArrayBuffer[] = []): void {
-    this.#port?.postMessage(message, transfer);
+  #requestStop(): void {
+    this.#port?.postMessage({ type: "stop" } satisfies ToBackup);
   }
 
-  #onMessage(message: FromBackup): void {
+  /** `port` is that of the sender, which may have exited and been replaced by the time a response is ready. */
+  #onMessage(message: FromBackup, port: MessagePort): void {
     if (message.type === "state") return this.#stateChanged(message.state);
     if (message.type === "corruption") return this.#logCorruption(message.problem);
     if (message.type === "checked") return void (this.#isSnapshotChecked = true);
     const { id, request } = message;
-    this.#handleRequest(request).then(
-      (value) => this.#post({ type: "response", id, value }, buffersOf(value)),
-      (error: Error) => this.#post({ type: "error", id, error: error.message }),
+    this.#handleRequest(request, port).then(
+      (value) => port.postMessage({ type: "response", id, value } satisfies ToBackup, buffersOf(value)),
+      (error: Error) => port.postMessage({ type: "error", id, error: error.message } satisfies ToBackup),
     );
   }
 
-  async #handleRequest(request: BackupRequest): Promise<unknown> {
+  async #handleRequest(request: BackupRequest, port: MessagePort): Promise<unknown> {
     switch (request.type) {
       case "entries":
         return this.#entries.from(request.index);
@@ -210,11 +220,11 @@ export class Backups {
       case "noOp":
         return this.#proposeNoOp();
       case "snapshot":
-        return this.#openSnapshot();
+        return this.#openSnapshot(port);
       case "chunk":
-        return (await this.#snapshotChunks!.next()).value ?? null;
+        return (await this.#snapshot!.chunks.next()).value ?? null;
       case "drop":
-        await this.#snapshotChunks!.return();
+        this.#dropSnapshot();
         return null;
     }
   }
@@ -229,17 +239,28 @@ export class Backups {
     });
   }
 
-  async #openSnapshot(): Promise<OpenedSnapshot> {
+  async #openSnapshot(port: MessagePort): Promise<OpenedSnapshot> {
+    this.#dropSnapshot();
     // By the time a large database has been verified and sized, the buffer may have dropped the snapshot's entries.
     let lastRequest = null as EntryDigest | null;
     const file = await this.#options.snapshots.openFile(false, (at) => (lastRequest = this.#entries.lastRequestAt(at)));
     const { index, revision } = file.state;
+    if (port !== this.#port) {
+      file.drop();
+      throw new Error("snapshot abandoned: the backup job has exited");
+    }
     if (lastRequest === null) {
       file.drop();
       throw new Error(`snapshot abandoned: the last request up to entry ${index} is unknown`);
     }
-    this.#snapshotChunks = file.chunks();
+    this.#snapshot = { file, chunks: file.chunks() };
     return { index, revision, timeMs: Date.now(), lastRequest };
+  }
+
+  /** Releases the snapshot's read transaction, which keeps the database from reusing pages. */
+  #dropSnapshot(): void {
+    this.#snapshot?.file.drop();
+    this.#snapshot = null;
   }
 
   #stateChanged(state: BackupState): void {
@@ -317,7 +338,7 @@ export class Backups {
     let timer: NodeJS.Timeout | undefined;
     const timeout = new Promise<void>((resolve) => (timer = setTimeout(resolve, stopMsMax)));
     await Promise.race([timeout, this.#appliedUpTo(this.#raft!.commitIndex)]);
-    this.#post({ type: "stop" });
+    this.#requestStop();
     await Promise.race([timeout, this.#jobExited]);
     clearTimeout(timer);
   }
