@@ -345,8 +345,14 @@ export const etcdctlGuide = async (): Promise<string> =>
 const etcdTestEdits = {
   // A test starts etcdctl dozens of times within this limit.
   e2e: [["e2e/ctl_v3_test.go", "2*cx.dialTimeout + time.Second", "2*cx.dialTimeout + time.Minute", 1]],
-  // This timeout includes starting the members, which takes longer on a busy machine.
-  common: [["common", "(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)", 33]],
+  // These timeouts include starting the members, which takes longer on a busy machine. One that expires can crash the
+  // test binary, which rules out a retry.
+  common: [
+    ["common", "(t.Context(), 10*time.Second)", "(t.Context(), time.Minute)", 33],
+    ["common", "(t.Context(), 14*time.Second)", "(t.Context(), time.Minute)", 1],
+    ["common", "(t.Context(), 15*time.Second)", "(t.Context(), time.Minute)", 2],
+    ["common", "ctxTimeout := 10 * time.Second", "ctxTimeout := time.Minute", 1],
+  ],
   robustness: [
     // These four call our files in test/e2e/etcd-tests/.
     ["framework/e2e/etcd_process.go", "<-ep.proxy.Ready():", "<-ep.proxy.Ready(): go discardErrors(ep.proxy)", 1],
