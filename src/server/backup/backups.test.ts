@@ -158,7 +158,7 @@ class Leader {
     this.#job.port.postMessage({ type: "request", id, request });
   }
 
-  /** Makes a request that is answered at once. Requests are handled in order, so the earlier ones have been received. */
+  /** Waits until the earlier requests have been received. Requests are handled in order. */
   async roundTrip(): Promise<void> {
     this.send(0, { type: "lineage" });
     assert.equal(await this.nextResponseId(), 0);
