@@ -8,14 +8,12 @@ import { runFault } from "./faults.js";
 import { leaseTtlMs } from "./outcome.js";
 import type { Programs } from "./programs.js";
 import type { Schedule } from "./schedule.js";
-import { callIntervalMs, hasWrongResult, isDrainOnly, type Result, type Run } from "./verdict.js";
+import { callIntervalMs, hasWrongResult, isDrainOnly, revocationMs, type Result, type Run } from "./verdict.js";
 
 /** Longer than the interval of the client library's progress requests, so that its timer's phase does not matter. */
 const warmUpMs = 6500;
 const writeIntervalMs = 500;
 const storeProbeIntervalMs = 1000;
-/** Time before the end of a long fault at which a role is revoked. By then, the fault has had its full effect. */
-const revocationLeadMs = 8000;
 /** Time within which both servers revoke a lease that has run out, including a new leader's extension. */
 const expiryMarginMs = 4000;
 /** Time after which a member that does not serve has failed. */
@@ -35,8 +33,22 @@ async function onEach<T>(all: readonly Deployment[], phase: (each: Deployment) =
   return Promise.all(started);
 }
 
+/** One run of a schedule. */
+interface Trial {
+  readonly schedule: Schedule;
+  readonly programs: Programs;
+  /** Number of runs of the schedule so far. */
+  readonly earlierRuns: number;
+  /** Receives the members' log output. */
+  readonly logDirectory: string | undefined;
+}
+
 /** Starts the clients' calls and the writes of the busy key, and returns a function that stops them. */
-function startLoad(schedule: Schedule, deployment: Deployment): () => void {
+function startLoad({ schedule, earlierRuns }: Trial, deployment: Deployment): () => void {
+  // A short partition fails one put on either server, if a balancer sends it to the isolated member. Balancers use the
+  // members in turn, so without these pairs of calls the same server would be the unlucky one in every run.
+  if (schedule.faults.some(({ kind }) => kind === "full partition"))
+    for (let i = 0; i < 2 * (earlierRuns % deployment.members.length); i++) deployment.callClients();
   const timers = [
     setInterval(() => deployment.callClients(), callIntervalMs(schedule)),
     setInterval(() => void deployment.write("busy"), writeIntervalMs),
@@ -52,9 +64,8 @@ function startLoad(schedule: Schedule, deployment: Deployment): () => void {
  */
 async function measure(schedule: Schedule, deployment: Deployment, stopLoad: () => void): Promise<Result> {
   const { faults, leader, hasPasswords } = schedule;
-  const { durationMs } = faults[0]!;
   const revoke = async (): Promise<void> => {
-    await delay(Math.max(durationMs / 2, durationMs - revocationLeadMs));
+    await delay(revocationMs(schedule));
     if (hasPasswords) await deployment.revokeGuest();
   };
   deployment.markStart();
@@ -70,31 +81,28 @@ async function measure(schedule: Schedule, deployment: Deployment, stopLoad: () 
 }
 
 /** Runs the faults under load. If the start was disturbed, it injects none and returns the reasons. */
-async function runLoad(schedule: Schedule, all: readonly Deployment[]): Promise<Result[] | string> {
-  const stops = new Map(all.map((each) => [each, startLoad(schedule, each)]));
+async function runLoad(trial: Trial, all: readonly Deployment[]): Promise<Result[] | string> {
+  const stops = new Map(all.map((each) => [each, startLoad(trial, each)]));
   try {
     await delay(warmUpMs);
     const problems = (await onEach(all, (each) => each.begin())).flat();
     if (problems.length > 0) return problems.join("; ");
-    return await onEach(all, (each) => measure(schedule, each, stops.get(each)!));
+    return await onEach(all, (each) => measure(trial.schedule, each, stops.get(each)!));
   } finally {
     for (const stop of stops.values()) stop();
   }
 }
 
 /** Starts the faults of these servers' clusters together, so that a busy machine affects them alike. */
-async function runTogether(
-  servers: readonly (keyof Run)[],
-  schedule: Schedule,
-  { etcd, adapters }: Programs,
-  logDirectory?: string,
-): Promise<Result[] | string> {
+async function runTogether(servers: readonly (keyof Run)[], trial: Trial): Promise<Result[] | string> {
+  const { schedule, logDirectory } = trial;
+  const { etcd, adapters } = trial.programs;
   const all = servers.map((server) => new Deployment(server, schedule, etcd));
   try {
     await onEach(all, (each) => each.startMembers());
     // An adapter exits if one of its first calls times out.
     const started = await onEach(all, (each) => each.startClients(adapters)).catch((error: Error) => error.message);
-    return typeof started === "string" ? started : await runLoad(schedule, all);
+    return typeof started === "string" ? started : await runLoad(trial, all);
   } finally {
     await onEach(all, (each) => each.stop());
     if (logDirectory !== undefined) {
@@ -114,15 +122,12 @@ function turnsOf({ faults }: Schedule): (keyof Run)[][] {
   return kinds.includes("restart") && kinds.includes("burst") ? [["etcd"], ["ours"]] : [["etcd", "ours"]];
 }
 
-/** Returns a description instead if the machine has disturbed the run. The members' log output goes to `logDirectory`. */
-export async function runSchedule(
-  schedule: Schedule,
-  programs: Programs,
-  logDirectory?: string,
-): Promise<Run | string> {
+/** Returns a description instead if the machine has disturbed the run. */
+export async function runSchedule(trial: Trial): Promise<Run | string> {
+  const { schedule } = trial;
   const results: Result[] = [];
   for (const servers of turnsOf(schedule)) {
-    const turn = await runTogether(servers, schedule, programs, logDirectory);
+    const turn = await runTogether(servers, trial);
     if (typeof turn === "string") return turn;
     results.push(...turn);
   }

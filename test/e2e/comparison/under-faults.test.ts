@@ -42,10 +42,11 @@ function runText({ clients }: Schedule, run: Run): string {
   return lines.join("\n");
 }
 
-async function runUndisturbed(schedule: Schedule, programs: Programs, name: string): Promise<Run> {
+async function runUndisturbed(schedule: Schedule, programs: Programs, earlierRuns: number): Promise<Run> {
+  const name = `seed-${schedule.seed}-run-${earlierRuns + 1}`;
   const directory = REPORT === undefined ? undefined : join(REPORT, name);
   for (let start = 0; start < disturbedStartsMax; start++) {
-    const run = await runSchedule(schedule, programs, directory);
+    const run = await runSchedule({ schedule, programs, earlierRuns, logDirectory: directory });
     if (typeof run === "string") {
       console.log(`${name} starts again, after a disturbance: ${run}`);
       continue;
@@ -75,7 +76,7 @@ for (const schedule of seeds.map(scheduleOf)) {
     const samples: Sample[] = [];
     let verdict: Verdict = { kind: "undecided" };
     while (verdict.kind === "undecided" || needsMoreRuns(samples)) {
-      const run = await runUndisturbed(schedule, programs, `seed-${schedule.seed}-run-${runs.length + 1}`);
+      const run = await runUndisturbed(schedule, programs, runs.length);
       const differences = differencesOf(schedule, run);
       runs.push(differences);
       samples.push(sampleOf(schedule, run));

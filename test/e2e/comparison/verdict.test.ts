@@ -128,6 +128,24 @@ test("a stale read, a skipped event, a failed member or a call that a drain fail
   assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults })), "failed");
 });
 
+test("outdated keys or permissions need no second run, unless their member was paused for as long", () => {
+  const long = { ...pause, durationMs: 12_000 };
+  for (const [name, explainedMs] of Object.entries({ staleMs: 12_000, revokedMs: 6000 })) {
+    const result = (ms: number) => ({
+      outcomes: [],
+      stores: [{ wrongResults: [], staleMs: 0, revokedMs: 0, outagesMs: [0, 0, 0, 0], [name]: ms }],
+      failedMembers: 0,
+    });
+    const outdated = (ms: number, fault: ScheduledFault): Difference[] =>
+      differencesOf({ ...scheduleOf(1), faults: [fault], clients: [] }, { ours: result(ms), etcd: result(0) });
+    const explained = outdated(explainedMs, long);
+    assert.deepEqual([kindOf(explained), kindOf(explained, explained, explained)], ["undecided", "failed"]);
+    assert.equal(kindOf(outdated(explainedMs + 1, long)), "failed");
+    assert.equal(kindOf(outdated(explainedMs, { ...long, member: 1 })), "failed");
+    assert.equal(kindOf(outdated(explainedMs, { ...long, kind: "full partition" })), "failed");
+  }
+});
+
 test("only streams that a client places at random are compared with those of another client", () => {
   const pinned = { watchDelayMs: 9000, failedCalls: 9 };
   const count = (client: ClientPlan): number => compare(pinned, {}, { client, pinned }).length;
@@ -174,6 +192,33 @@ test("a lost lock is allowed only if the client's only member was cut off for a 
   assert.equal(kindOf(compare({ failedCalls: 1 }, {}, { faults: [long, stall] })), "undecided");
   for (const faults of [[long], [long, { ...stall, durationMs: 500 }]])
     assert.equal(kindOf(compare({ lostLocks: 1 }, {}, { faults })), "undecided");
+});
+
+test("a shutdown during another fault of a client's only member may cost as much as it costs etcd's gateway", () => {
+  const shutdown: ScheduledFault = { kind: "restart", signal: "SIGTERM", member: 0, ...timing };
+  const verdict = (ours: Partial<Outcome>, faults: ScheduledFault[], members = [0], failedCalls = 6): string => {
+    const clients = [{ library: "python", members } as const, { library: "gateway", members: [0] } as const];
+    const result = (outcome: Partial<Outcome>) => ({
+      outcomes: [outcome, { outageMs: 9000, failedCalls: 17 }].map((each) => ({ ...measure({}), ...each })),
+      stores: [],
+      failedMembers: 0,
+    });
+    const run = { ours: result(ours), etcd: result({ outageMs: 3000, failedCalls }) };
+    return kindOf(differencesOf({ ...scheduleOf(1), faults, clients }, run));
+  };
+  const worst = { outageMs: 9000, failedCalls: 17 };
+  assert.equal(verdict(worst, [shutdown, pause]), "passed");
+  for (const ours of [{ outageMs: 9001 }, { failedCalls: 18 }, { lostLocks: 1 }])
+    assert.equal(verdict(ours, [shutdown, pause]), "undecided");
+  assert.equal(verdict(worst, [shutdown, pause], [0, 1, 2]), "undecided");
+  assert.equal(verdict({ failedCalls: 1 }, [shutdown, pause], [0], 0), "undecided");
+  for (const faults of [
+    [shutdown],
+    [shutdown, { ...pause, member: 1 }],
+    [shutdown, { ...pause, kind: "burst" }],
+    [{ ...shutdown, signal: "SIGKILL" }, pause],
+  ] satisfies ScheduledFault[][])
+    assert.equal(verdict(worst, faults), "undecided");
 });
 
 /** Returns one run for each character: the server that did worse is "o" (ours), "e" (etcd), "b" (both) or ".". */

@@ -55,6 +55,13 @@ export const isDrainOnly = ({ faults }: Schedule): boolean => faults.every(({ ki
 /** Returns the time between a client's calls. A drain must not fail any, so it is tested with more. */
 export const callIntervalMs = (schedule: Schedule): number => (isDrainOnly(schedule) ? 250 : 500);
 
+/** Time before the end of a long fault at which a role is revoked. By then, the fault has had its full effect. */
+const revocationLeadMs = 8000;
+
+/** Returns the time, from the start of the first fault, at which the guest's role is revoked. */
+export const revocationMs = ({ faults: [first] }: Schedule): number =>
+  Math.max(first!.durationMs / 2, first!.durationMs - revocationLeadMs);
+
 /** Returns how long the leader that a client depends on has lacked a quorum, going by the outages on etcd. */
 function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, { outcomes }: Result): number {
   const isLeaderIsolated = faults.some(({ kind, member }) => kind === "full partition" && member === leader);
@@ -70,6 +77,13 @@ function isCutOffForTtl({ schedule, client: { members } }: Case): boolean {
       durationMs >= leaseTtlMs &&
       members.every((each) => each === member),
   );
+}
+
+/** Returns whether the gateway's member is the client's only one, and has another fault while it shuts down. */
+function isShutdownDuringFault({ schedule: { faults }, client: { members } }: Case): boolean {
+  const own = faults.filter(({ kind, member }) => member === 0 && kind !== "burst");
+  const hasShutdown = own.some((fault) => fault.kind === "restart" && fault.signal === "SIGTERM");
+  return hasShutdown && own.length > 1 && members.every((member) => member === 0);
 }
 
 /** The differences that docs/migrate.md documents. */
@@ -89,6 +103,15 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     ["lostLeases", "lostLocks"].includes(found.measure) &&
     isCutOffForTtl(found) &&
     found.schedule.faults.some(({ kind, durationMs }) => kind === "stall" && durationMs > electionTimeoutMs),
+  // On etcd, the gateway's watch keeps the other connections open, so they have two outages with service in between.
+  // The gateway itself has a single one, as all clients have on etcd-ts, and is therefore the baseline.
+  "a JSON watch does not delay a shutdown": (found, { outcomes }) => {
+    const { schedule, measure, ours } = found;
+    const gateway = outcomes[schedule.clients.findIndex(({ library }) => library === "gateway")];
+    if (gateway === undefined || !isShutdownDuringFault(found)) return false;
+    if (measure === "failedCalls") return found.etcd.failedCalls > 0 && ours.failedCalls <= gateway.failedCalls;
+    return measure === "outageMs" && ours.outageMs <= gateway.outageMs;
+  },
 };
 
 export const exceptionNames = Object.keys(exceptions);
@@ -128,9 +151,13 @@ function limitOf(found: Case, etcd: number): number {
 
 /**
  * Compares one member's store. Its durations may exceed etcd's by the call timeout, because any follower lags, and an
- * operation has several calls. Keys or permissions that are outdated by more than that count as wrong results.
+ * operation has several calls. Keys or permissions that are outdated by more than that count as wrong results,
+ * unless a pause explains it: on either server, a read that has waited for the process races with its catch-up.
  */
-function storeDifferences(member: number, ours: StoreOutcome, etcd: StoreOutcome): Difference[] {
+function storeDifferences(schedule: Schedule, member: number, ours: StoreOutcome, etcd: StoreOutcome): Difference[] {
+  const pause = schedule.faults.find((fault) => fault.kind === "pause" && fault.member === member);
+  const pausedAfter = (ms: number): number =>
+    pause === undefined ? 0 : Math.min(pause.durationMs, pause.startMs + pause.durationMs - ms);
   const figure = (name: string, isDecisive: boolean, of: (outcome: StoreOutcome) => number): Difference => ({
     subject: `m${member}: ${name}`,
     measure: name,
@@ -140,8 +167,8 @@ function storeDifferences(member: number, ours: StoreOutcome, etcd: StoreOutcome
     exception: undefined,
   });
   const durations = [
-    figure("staleMs", true, ({ staleMs }) => staleMs),
-    figure("revokedMs", true, ({ revokedMs }) => revokedMs),
+    figure("staleMs", ours.staleMs > pausedAfter(0), ({ staleMs }) => staleMs),
+    figure("revokedMs", ours.revokedMs > pausedAfter(revocationMs(schedule)), ({ revokedMs }) => revokedMs),
     ...storeOperations.map((name, i) => figure(`${name} outageMs`, false, ({ outagesMs }) => outagesMs[i]!)),
   ];
   const wrong = figure(`wrongResults (${ours.wrongResults[0]})`, true, ({ wrongResults }) => wrongResults.length);
@@ -164,7 +191,7 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
       return [{ subject: `${clientName(client)}: ${measure}`, measure, ours, etcd, isDecisive, exception }];
     }),
   );
-  differences.push(...run.ours.stores.flatMap((store, i) => storeDifferences(i, store, run.etcd.stores[i]!)));
+  differences.push(...run.ours.stores.flatMap((store, i) => storeDifferences(schedule, i, store, run.etcd.stores[i]!)));
   const [ours, etcd] = [run.ours.failedMembers, run.etcd.failedMembers];
   if (ours > etcd)
     differences.push({
