@@ -6,6 +6,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFil
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
+import { runProbe } from "../../../src/tools/etcdutl/disk-check/probe-process.js";
 import type { DiskCheckReport } from "../../../src/tools/etcdutl/index.js";
 import {
   FreezableDisk,
@@ -160,6 +161,19 @@ test("does not start on a nearly full disk, and cleans up if the disk fills up l
   assert.match(stderr, /no space left on (the )?device|the device failed or is full/i);
   assert.doesNotMatch(stderr, /restart/);
   assert.deepEqual([code, readdirSync(disk.path)], [6, []]);
+});
+
+test("does not advise a restart if the disk fills up just before the WAL is created", async (t) => {
+  const disk = await newTmpfs(t, 1);
+  if (disk === null) return;
+  writeFileSync(join(disk.path, "filler"), Buffer.alloc(2 ** 20));
+  // Only the probe is run, because the command would reject the disk before it gets that far.
+  const directories = { data: await newDirectory(t), wal: disk.path };
+  const scratch = { data: join(directories.data, "scratch"), wal: join(directories.wal, "a; b") };
+  const task = { directories, fileDirectories: directories, durationMs: 100, scratch };
+  await assert.rejects(runProbe(task, { stallTimeoutMs: hangMs, environment: programEnv }), {
+    message: /^wal: .*a; b.*: No space left on device \(os error 28\)$/,
+  });
 });
 
 test("does not report a disk as hung while the WAL zero-fills a full-size segment", async (t) => {

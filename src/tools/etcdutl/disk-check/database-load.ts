@@ -34,8 +34,7 @@ export class DatabaseLoad {
     this.#backend = LmdbBackend.open({
       ...lmdbBackendDefaults,
       dbPath,
-      // The text after a semicolon is advice for a member's operator, such as to restart it.
-      onFatal: (error) => supervisor.fail(new Error(`${dbPath}: ${error.message.split("; ")[0]}`)),
+      onFatal: (error) => supervisor.fail(new Error(`${dbPath}: ${error.message}`)),
       onCommit: ({ seconds }) => {
         this.#commitsMs.push(1000 * seconds);
         supervisor.activity("data", "committing to the database");

@@ -24,7 +24,8 @@ function finish(result: ProbeResult): never {
 
 const supervisor: Supervisor = {
   activity: (role, operation) => send({ kind: "activity", role, operation }),
-  fail: ({ message }) => finish({ kind: "error", message }),
+  // Storage errors end with a semicolon and advice for a member's operator, such as to restart it.
+  fail: ({ message }) => finish({ kind: "error", message: message.replace(/;[^/]*$/, "") }),
 };
 
 process.on("uncaughtException", (error) => supervisor.fail(error));
