@@ -354,11 +354,23 @@ const etcdTestEdits = {
     ["common", "ctxTimeout := 10 * time.Second", "ctxTimeout := time.Minute", 1],
   ],
   robustness: [
-    // These four call our files in test/e2e/etcd-tests/.
+    // These six call our files in test/e2e/etcd-tests/.
     ["framework/e2e/etcd_process.go", "<-ep.proxy.Ready():", "<-ep.proxy.Ready(): go discardErrors(ep.proxy)", 1],
     ["robustness/failpoint/network.go", "return waitTillSnapshot(", "return fallBehind(", 1],
     ["robustness/report/wal.go", ":= ReadWAL(lg, dir)", ":= readAnyWAL(lg, dir)", 1],
     ["robustness/main_test.go", "panicked := true", "defer report.KeepSegments(c)()\npanicked := true", 1],
+    [
+      "robustness/validate/validate.go",
+      "(linearizableOperations, reports,",
+      "(withoutIneffective(linearizableOperations, persistedRequests), reports,",
+      1,
+    ],
+    [
+      "robustness/validate/patch_history.go",
+      ":= watchRevisions(reports)",
+      ":= withLogRevisions(watchRevisions(reports), persistedRequests)",
+      1,
+    ],
     // Neither server is built with etcd's internal failpoints.
     ["robustness/scenarios/scenarios.go", "WithGoFailEnabled(true)", "WithGoFailEnabled(false)", 7],
     // If there are two server binaries, every cluster mixes them.
