@@ -6,13 +6,13 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFil
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
-import { runProbe } from "../../../src/tools/etcdutl/disk-check/probe-process.js";
 import type { DiskCheckReport } from "../../../src/tools/etcdutl/index.js";
 import {
   FreezableDisk,
   hangMs,
   Member,
   optionsWithFixedIds,
+  packageRoot,
   SmallDisk,
   temporaryDir,
   test,
@@ -171,9 +171,10 @@ test("does not advise a restart if the disk fills up just before the WAL is crea
   const directories = { data: await newDirectory(t), wal: disk.path };
   const scratch = { data: join(directories.data, "scratch"), wal: join(directories.wal, "a; b") };
   const task = { directories, fileDirectories: directories, durationMs: 100, scratch };
-  await assert.rejects(runProbe(task, { stallTimeoutMs: hangMs, environment: programEnv }), {
-    message: /^wal: .*a; b.*: No space left on device \(os error 28\)$/,
-  });
+  const probe = join(packageRoot, "dist/src/tools/etcdutl/disk-check/probe.worker.js");
+  const child = spawn(process.execPath, [probe], { timeout: hangMs });
+  child.stdin.write(`${JSON.stringify(task)}\n`);
+  assert.match(await text(child.stdout), /"message":"wal: .*a; b.*: No space left on device \(os error 28\)"/);
 });
 
 test("does not report a disk as hung while the WAL zero-fills a full-size segment", async (t) => {

@@ -25,20 +25,20 @@ func withLogRevisions(revisions map[model.PutOptions]int64, log []model.EtcdRequ
 	return revisions
 }
 
-// withoutIneffective removes each failed write whose copies in the log all belong to requests that were answered.
+// withoutIneffective removes each failed write whose copies in the log all belong to requests with a known outcome.
 func withoutIneffective(operations []porcupine.Operation, log []model.EtcdRequest) []porcupine.Operation {
-	unanswered := map[string]int{}
+	unclaimed := map[string]int{}
 	for _, request := range log {
-		unanswered[writesOf(request)]++
+		unclaimed[writesOf(request)]++
 	}
 	for _, operation := range operations {
 		if errorOf(operation) == "" || isRejectedRevoke(operation) {
-			unanswered[writesOf(operation.Input.(model.EtcdRequest))]--
+			unclaimed[writesOf(operation.Input.(model.EtcdRequest))]--
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(operations), func(operation porcupine.Operation) bool {
 		writes := writesOf(operation.Input.(model.EtcdRequest))
-		return writes != "" && errorOf(operation) != "" && (unanswered[writes] == 0 || isRejectedRevoke(operation))
+		return writes != "" && errorOf(operation) != "" && (unclaimed[writes] == 0 || isRejectedRevoke(operation))
 	})
 }
 
