@@ -29,11 +29,14 @@ const confState: ConfState = {
 };
 
 let dir = "";
+/** The current test's WALs. One that a failed test left open would keep the process alive. */
+const wals: Wal[] = [];
 
 beforeEach(() => {
   dir = createTemporaryDir();
 });
-afterEach(() => {
+afterEach(async () => {
+  for (const wal of wals.splice(0)) await wal.close();
   rmSync(dir, { recursive: true, force: true });
 });
 
@@ -60,12 +63,14 @@ class Session {
   static async create(more: Partial<WalOptions> = {}): Promise<Session> {
     const session = new Session();
     session.wal = await Wal.create(session.options(more), metadata);
+    wals.push(session.wal);
     return session;
   }
 
   static async open(more: Partial<WalOptions> = {}): Promise<Session> {
     const session = new Session();
     session.wal = await Wal.open(session.options(more));
+    wals.push(session.wal);
     return session;
   }
 
@@ -224,7 +229,7 @@ describe("wal", () => {
     });
     session.wal.append({ batches: [batchOf(2, 3, [Buffer.from("C")])], hardState: null, token: 2 });
     await session.wal.close();
-    const log = await ReplayedLog.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await Session.open()).wal);
     assert.deepEqual(
       [...log.entries].map(([index, { term, data }]) => [index, term, Buffer.from(data, "base64").toString()]),
       [
@@ -241,21 +246,26 @@ describe("wal", () => {
     session.wal.appendInstall({ index: 50, term: 9, confState }, { term: 9, vote: 0n, commit: 50 }, 2);
     session.wal.append({ batches: [oneEntry(51, "new")], hardState: null, token: 3 });
     await session.wal.close();
-    const log = await ReplayedLog.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await Session.open()).wal);
     assert.deepEqual([...log.entries.keys()], [51]);
     assert.equal(log.mark?.index, 50);
   });
 
   test("reports many appends in one tick with few onDurable calls", async () => {
-    const session = await Session.create();
+    const session = await Session.create({ segmentBytes: 16 << 20 });
+    const syncs = (): number => session.wal.stats().fsyncCounts.reduce((sum, count) => sum + count, 0);
     for (let index = 1; index <= 2000; index++) {
       session.wal.append({ batches: [oneEntry(index, "value")], hardState: null, token: index });
     }
+    const syncsBefore = syncs();
     await session.until(2000);
     assert.ok(session.calls < 200, `${session.calls} calls`);
     const stats = session.wal.stats();
-    const fsyncs = stats.fsyncCounts.reduce((sum, count) => sum + count, 0);
-    assert.ok(fsyncs >= 1 && fsyncs < 200, `${fsyncs} syncs`);
+    // One sync may have been in progress. The next covers everything that was queued, however fast the disk is.
+    assert.ok(
+      syncs() >= 1 && syncs() <= syncsBefore + 2,
+      `${syncs()} syncs, ${syncsBefore} of them during the appends`,
+    );
     assert.ok(stats.fsyncSeconds > 0 && stats.writeSeconds > 0);
     assert.ok(stats.writtenBytes > 2000 * 56 && stats.writtenBytes % 4096 === 0);
     assert.equal(stats.fsyncCounts.length, walBuckets.length + 1);
@@ -280,7 +290,7 @@ describe("wal", () => {
     session.wal.release(55);
     await session.wal.close();
     assert.ok(segments().length < before - 3, `${before} segments before, ${segments().length} after`);
-    const log = await ReplayedLog.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await Session.open()).wal);
     assert.deepEqual([...log.entries.keys()], [56, 57, 58, 59, 60]);
   });
 
@@ -312,14 +322,14 @@ describe("wal", () => {
     const last = 4096 + 2 * 8192;
     bytes.fill(0, last + 512, last + 1024);
     writeFileSync(join(dir, name), bytes);
-    const next = await reopened();
+    const next = await Session.open();
     assert.deepEqual(next.wal.truncation, { segment: name, offset: last, bytes: 8192 });
     const log = await ReplayedLog.of(next.wal);
     assert.deepEqual([...log.entries.keys()], [1, 2]);
     next.wal.append({ batches: [oneEntry(3, "again")], hardState: null, token: 1 });
     await next.until(1);
     await next.wal.close();
-    assert.equal((await ReplayedLog.of((await reopened()).wal)).entries.size, 3);
+    assert.equal((await ReplayedLog.of((await Session.open()).wal)).entries.size, 3);
   });
 
   test("fails if the WAL is absent, already exists or is locked", async () => {
@@ -366,7 +376,7 @@ describe("wal", () => {
     await appendEach(session, 1, 10);
     await session.wal.close();
     assert.deepEqual(session.buffered, []);
-    assert.equal((await ReplayedLog.of((await reopened()).wal)).entries.size, 10);
+    assert.equal((await ReplayedLog.of((await Session.open()).wal)).entries.size, 10);
   });
 
   test("without fsync, appends are acknowledged and nothing is counted as synced", async () => {
@@ -394,25 +404,12 @@ describe("wal", () => {
     });
     await session.until(1);
     await session.wal.close();
-    const log = await ReplayedLog.of((await reopened()).wal);
+    const log = await ReplayedLog.of((await Session.open()).wal);
     assert.ok(Buffer.from(log.entries.get(1)!.data, "base64").equals(large));
     assert.equal(Buffer.from(log.entries.get(4001)!.data, "base64").toString(), "3999");
     assert.equal(log.entries.size, 5001);
   });
 });
-
-let toClose: Session[] = [];
-afterEach(async () => {
-  for (const session of toClose) await session.wal.close();
-  toClose = [];
-});
-
-/** Reopens the WAL. It is closed after the test. */
-async function reopened(): Promise<Session> {
-  const session = await Session.open();
-  toClose.push(session);
-  return session;
-}
 
 test("crc32c gives the standard check value and can be computed incrementally", () => {
   const bytes = Buffer.from("123456789");
