@@ -30,6 +30,7 @@ export interface CheckedMember {
   readonly name: string;
   readonly id: bigint;
   readonly disk: LogDisk;
+  readonly term: number;
   readonly appliedIndex: number;
   /** Number of times that the member has started. */
   readonly starts: number;
@@ -44,6 +45,8 @@ interface Leader extends Pick<CheckedMember, "id" | "starts"> {
 
 interface CommittedEntry {
   readonly term: number;
+  /** The term of the member that first applied the entry. A leader may commit entries of earlier terms. */
+  readonly commitTerm: number;
   readonly digest: string;
 }
 
@@ -70,7 +73,7 @@ export class Checker {
   readonly #members: () => readonly CheckedMember[];
   readonly #onViolation: (kind: string, detail: string) => never;
   /** Committed entries by index. Element 0 is a placeholder. */
-  readonly #committed: CommittedEntry[] = [{ term: 0, digest: "" }];
+  readonly #committed: CommittedEntry[] = [{ term: 0, commitTerm: 0, digest: "" }];
   /** The digests of the committed requests, each of which has its own ID. */
   readonly #requests = new Set<string>();
   readonly #leaders = new Map<number, Leader>();
@@ -163,7 +166,7 @@ export class Checker {
       } else if (known !== digest) this.#fail("log matching", `${member.name} has a different entry at ${place}`);
       const committed = this.#committed[index];
       if (committed !== undefined && committed.term !== batch.term) {
-        this.#checkConflictingEntry(member, index, batch.term, committed.term);
+        this.#checkConflictingEntry(member, index, batch.term, committed.commitTerm);
       }
     }
   }
@@ -185,14 +188,14 @@ export class Checker {
   }
 
   /**
-   * Checks an entry that conflicts with a committed one. A follower that is unaware of the commit may still write an
-   * entry from an older term, but never one from a newer term.
+   * Checks an entry that conflicts with a committed one. A member that is unaware of the commit may still write an
+   * entry from a term before the commit, but never one from a later term (figure 8 of the paper).
    */
-  #checkConflictingEntry(member: CheckedMember, index: number, term: number, committedTerm: number): void {
-    if (term > committedTerm) {
+  #checkConflictingEntry(member: CheckedMember, index: number, term: number, commitTerm: number): void {
+    if (term > commitTerm) {
       this.#fail(
         "leader completeness",
-        `${member.name} writes entry ${index} in term ${term}, but it was committed in term ${committedTerm}`,
+        `${member.name} writes entry ${index} in term ${term}, but it was committed in term ${commitTerm}`,
       );
     }
   }
@@ -230,7 +233,7 @@ export class Checker {
       );
     }
     this.committed(index, term);
-    this.#committed.push({ term, digest });
+    this.#committed.push({ term, commitTerm: Math.max(term, member.term), digest });
     this.#observedCommit = Math.max(this.#observedCommit, index);
     if (type !== EntryType.Normal || data.length === 0) return;
     if (this.#requests.has(digest)) this.#fail("a proposal is committed once", `entry ${index} repeats an earlier one`);

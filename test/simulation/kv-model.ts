@@ -59,6 +59,8 @@ const kvModel: Model<State, KvCall> = {
     return { revision: response.revision, values };
   },
 
+  hasPassed: ({ revision }, { response }) => response !== null && response.revision < revision,
+
   key({ revision, values }) {
     const sorted = [...values].sort(([a], [b]) => (a < b ? -1 : 1));
     return `${revision};${sorted.map(([key, value]) => `${key}=${value}`).join(";")}`;

@@ -239,6 +239,17 @@ test("an unobserved write may have satisfied the guard of another write", () => 
   assert.equal(kvResult(put, create, get), "violation");
 });
 
+test("revisions rule out orders, so many writes with unknown outcomes do not exhaust the search", () => {
+  const values = Array.from({ length: 30 }, (_, i) => `v${i}`);
+  const lost = values.map((value) => withUnknownOutcome(0, [["a", value]]));
+  // The reads find the values in the reverse order of the writes, in which the search tries them last.
+  const gets = values
+    .toReversed()
+    .map((value, i) => completed(10 + 2 * i, 11 + 2 * i, { observed: [["a", value]], revision: 2 + i }));
+  assert.equal(kvResult(...lost, ...gets), "linearizable");
+  assert.equal(kvResult(...lost, ...gets, completed(90, 91, { observed: [["a", "v5"]], revision: 32 })), "violation");
+});
+
 test("a transaction over two keys is atomic", () => {
   const both = completed(0, 10, {
     writes: [

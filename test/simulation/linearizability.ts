@@ -13,6 +13,8 @@ export interface Model<State, Op> {
   readonly initial: State;
   /** Returns the state after the call, or null if the call cannot have produced its outcome in this state. */
   step(state: State, op: Op): State | null;
+  /** Returns whether the call can follow neither this state nor any later one. This only shortens the search. */
+  hasPassed?(state: State, op: Op): boolean;
   /** Returns a string that is equal for two states exactly when the states are equal. */
   key(state: State): string;
 }
@@ -130,7 +132,7 @@ class Search<State, Op> {
     while (frame.at < frame.candidates.length) {
       const i = frame.candidates[frame.at++]!;
       const next = this.#model.step(frame.state, this.#calls[i]!.op);
-      if (next === null) continue;
+      if (next === null || frame.candidates.some((other) => other !== i && this.#isMissed(next, other))) continue;
       this.#linearize(i);
       const key = this.#cacheKey(next);
       if (!this.#seen.has(key)) {
@@ -140,6 +142,11 @@ class Search<State, Op> {
       this.#undo();
     }
     return null;
+  }
+
+  /** Returns whether call `i` must take effect, but no longer can. */
+  #isMissed(state: State, i: number): boolean {
+    return i < this.#knownCount && this.#model.hasPassed?.(state, this.#calls[i]!.op) === true;
   }
 
   #linearize(i: number): void {

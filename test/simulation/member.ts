@@ -147,6 +147,9 @@ export class SimulatedMember implements CheckedMember {
   get isQuarantined(): boolean {
     return this.#quarantineReason !== null;
   }
+  get term(): number {
+    return this.process?.core?.term ?? this.disk.hardState.term;
+  }
   get appliedIndex(): number {
     return this.process?.knownAppliedIndex ?? 0;
   }

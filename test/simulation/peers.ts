@@ -57,6 +57,8 @@ export class SimulatedPeers implements PeerNetwork {
   #peerIds: ReadonlySet<bigint> = new Set();
   /** The URLs of the members that have asked this process to replace them. */
   readonly #rejoiningUrls = new Set<string>();
+  /** The processes of the peers from which a message has arrived. */
+  readonly #connected = new WeakSet<PeerHandler>();
   #durableToken = -1;
   /** Null before the member starts listening and after it stops. */
   handler: PeerHandler | null = null;
@@ -69,7 +71,7 @@ export class SimulatedPeers implements PeerNetwork {
     const { member, clock } = this.#process;
     this.handler = handler;
     if (member.world.scenario.probes !== true) return;
-    // Real peers first exchange their claims when they connect.
+    // Real peers connect at once, even if they have no messages to send.
     clock.after(member.config.heartbeatInterval, () => this.#probe());
     clock.every(probeIntervalMs, () => this.#probe());
   }
@@ -150,10 +152,20 @@ export class SimulatedPeers implements PeerNetwork {
   #deliver(): void {
     const messages: Message[] = [];
     for (const { message, peerId } of this.#arrived.splice(0)) {
+      this.#connect(peerId);
       const accepted = this.#excludes(peerId) ? null : this.#accept(message, peerId);
       if (accepted !== null) messages.push(accepted);
     }
     if (messages.length > 0) this.handler!.receive(messages);
+  }
+
+  /** Reports a peer's claim before its first message, as the header of a real stream does. */
+  #connect(id: bigint): void {
+    const { world } = this.#process.member;
+    const peer = world.memberOf(id)?.process?.peers.handler;
+    if (world.scenario.probes !== true || !this.#peerIds.has(id) || !peer?.guard || this.#connected.has(peer)) return;
+    this.#connected.add(peer);
+    this.handler?.guard?.reported(id, { claim: peer.guard.claim() });
   }
 
   /** Returns what Raft must receive, or null for a duplicate and for a message that this member only relays. */

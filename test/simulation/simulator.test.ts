@@ -4,7 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { batchOf } from "../../src/raft/batches.test-support.js";
 import type { Acknowledgment } from "../../src/raft/index.js";
+import { Checker } from "./checker.js";
 import { durabilityViolation } from "./message-durability.js";
 import { healthyNetwork } from "./network.js";
 import { leader, type Fault, type Operation, type Scenario } from "./scenario.js";
@@ -94,6 +96,20 @@ test("acknowledged entries need not be durable if a later leader's have durably 
     null,
     null,
   ]);
+});
+
+test("a deposed leader may write a conflicting entry if its term precedes the commit, even if not the entry", () => {
+  const member = { name: "m0", id: 1n, disk: worldWith({}).members[0]!.disk, term: 5, appliedIndex: 0, starts: 1 };
+  const checker = new Checker(
+    () => [member],
+    (kind) => assert.fail(kind),
+  );
+  // A bootstrap entry needs no quorum.
+  checker.bootstrapIndex = 1;
+  checker.handedToApply(member, batchOf(3, 1, [0]));
+  checker.bootstrapIndex = 0;
+  checker.appended(member, batchOf(4, 1, [0]));
+  assert.throws(() => checker.appended(member, batchOf(6, 1, [0])), /leader completeness/);
 });
 
 test("a client may wait out each proposal that an overloaded leader drops", async () => {
