@@ -189,10 +189,10 @@ export class Checker {
 
   /**
    * Checks an entry that conflicts with a committed one. A member that is unaware of the commit may still write an
-   * entry from a term before the commit, but never one from a later term (figure 8 of the paper).
+   * entry from a term before the commit, but none from that term or a later one (figure 8 of the paper).
    */
   #checkConflictingEntry(member: CheckedMember, index: number, term: number, commitTerm: number): void {
-    if (term > commitTerm) {
+    if (term >= commitTerm) {
       this.#fail(
         "leader completeness",
         `${member.name} writes entry ${index} in term ${term}, but it was committed in term ${commitTerm}`,

@@ -109,7 +109,7 @@ test("a deposed leader may write a conflicting entry if its term precedes the co
   checker.handedToApply(member, batchOf(3, 1, [0]));
   checker.bootstrapIndex = 0;
   checker.appended(member, batchOf(4, 1, [0]));
-  assert.throws(() => checker.appended(member, batchOf(6, 1, [0])), /leader completeness/);
+  assert.throws(() => checker.appended(member, batchOf(5, 1, [0])), /leader completeness/);
 });
 
 test("a client may wait out each proposal that an overloaded leader drops", async () => {
