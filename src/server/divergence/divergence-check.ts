@@ -199,11 +199,16 @@ export class DivergenceCheck implements PeerGuard {
       const sharesLog = id === core.leader || followers.includes(id) || peer.isSameHistory || peer.agreedIndex > 0;
       members.push({ ...claim, isVoter: this.#isVoter(id), sharesLog });
     }
-    const awaitsReport = core.raft.node
-      .progress()
-      .some(({ id, match, isActive }) => match > 0 && isActive && id !== identity.memberId && !this.#peers.has(id));
-    const chosen = chooseIdentity(members, this.#quorum, awaitsReport);
+    const chosen = chooseIdentity(members, this.#quorum, this.#awaitsReport);
     if (chosen !== null) history.setIdentity(chosen);
+  }
+
+  /** Raft can work before a report arrives, because a peer that this member cannot dial sends its messages by POST. */
+  get #awaitsReport(): boolean {
+    const { core, identity } = this.#options;
+    const followers = core.raft.node.progress().flatMap(({ id, match, isActive }) => (match > 0 && isActive ? id : []));
+    // Without a leader, the member waits for the next one.
+    return [core.leader, ...followers].some((id) => id !== identity.memberId && !this.#peers.has(id));
   }
 
   /** Keeps a cluster from having two identities, of which a later member would recognize only one. */

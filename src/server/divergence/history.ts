@@ -88,7 +88,7 @@ export interface IdentitySource extends Pick<Claim, "identity" | "directoryId"> 
 
 /**
  * Returns the identity for a member that has none, or null if it must wait. `members` includes that member.
- * `awaitsReport` says that a follower has yet to tell whether it has an identity.
+ * `awaitsReport` says that its leader, or a follower of it, has yet to tell whether it has an identity.
  */
 export function chooseIdentity(
   members: readonly IdentitySource[],
