@@ -41,6 +41,7 @@ function openIn(dbPath: string, compresses = false, startRebuild = jobs.startReb
     ...lmdbBackendDefaults,
     compresses,
     dbPath,
+    sizesAgeMsMax: 0,
     onFatal: (error) => assert.fail(error),
     startRebuild,
   });

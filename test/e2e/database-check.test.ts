@@ -31,6 +31,9 @@ async function fill(member: ClusterMember, megabytes: number): Promise<string> {
   await member.put("victim", victim.padEnd(10_000));
   const value = "v".repeat(1 << 20);
   for (let i = 0; i < megabytes; i++) await member.put(`filler/${i}`, value);
+  // Whether a database is large depends on its reported size, which lags behind the writes.
+  const sizeOf = async (): Promise<number> => Number((await member.call("Maintenance/Status", {}))["dbSizeInUse"]);
+  await until(async () => (await sizeOf()) >= megabytes << 20, "the size includes the values");
   return member.put("last", "intact");
 }
 

@@ -26,6 +26,7 @@ function openIn(dbPath: string, compresses: boolean): LmdbBackend {
     dbPath,
     ...lmdbBackendDefaults,
     compresses,
+    sizesAgeMsMax: 0,
     onFatal: (error) => assert.fail(error),
   });
 }
