@@ -18,6 +18,7 @@ import {
   ourCommand,
   readMetric,
   temporaryDir,
+  until,
 } from "../support/index.js";
 
 const cache = await etcdBinaries();
@@ -43,6 +44,9 @@ const crippling = ["--max-request-bytes=0", "--max-txn-ops=0", "--self-signed-ce
 
 /** Values that only etcd rejects. Here this one means the same as 0. */
 const tolerated = ["--max-learners=-1"];
+
+/** We reject this value, and etcd does not always exit with it. It has a test of its own. */
+const negativeRetention = "--auto-compaction-retention=-1s";
 
 /** Returns the exit code with which we reject the flag, or null if we accept it. */
 function rejectionOf(flag: string): number | null {
@@ -137,6 +141,7 @@ for (const [extreme, values] of Object.entries(extremes)) {
 
   test(`${extreme}: etcd does not work with the values that we reject`, { skip }, async () => {
     for (const flag of flags.filter((flag) => isEtcdFlag(flag) && !accepted.includes(flag))) {
+      if (flag === negativeRetention) continue;
       const { passed, rejection, log } = await outcomeOf(etcd, [flag], hangMs, true);
       if (rejection === null) assert.match(log, /^panic: /m, `${flag} passes ${passed.join()}`);
       else assert.equal(rejectionOf(flag), rejection, flag);
@@ -159,3 +164,20 @@ for (const [extreme, values] of Object.entries(extremes)) {
     }
   });
 }
+
+test("we reject a negative retention, with which etcd panics or keeps no history", { skip }, async (t) => {
+  assert.equal(rejectionOf(negativeRetention), 1);
+  const dir = await temporaryDir();
+  const member = Member.launch(await optionsWithFixedIds(etcd, dir.path, [negativeRetention]));
+  t.after(() => member.kill().then(() => dir.remove()));
+  try {
+    await member.ready();
+    await callAt(member.port, "KV/Put", { key });
+    await callAt(member.port, "KV/Put", { key });
+    // The loop ends when a read fails.
+    const read = (): Promise<unknown> => callAt(member.port, "KV/Range", { key, revision: "2" });
+    await until(() => read().then(() => false), "the previous revision is gone");
+  } catch (error) {
+    if (!String(error).includes("required revision has been compacted")) await member.waitForLog("panic: ");
+  }
+});
