@@ -511,3 +511,23 @@ test("a cluster notices that a copy of it has stored a log file, although the co
   await write(cluster, 1);
   assert.deepEqual([logCount(), cluster.state.conflict?.isBlocked], [before + 1, true]);
 });
+
+for (const hasFailed of [false, true]) {
+  test(`a copy notices an unrecorded log file of its cluster after its ${hasFailed ? "failed write" : "listing"}`, async () => {
+    const cluster = await backedUp();
+    const copy = cluster.copy(new MemoryStore(cluster.store.files)).start();
+    await copy.poll(0);
+    copy.store.before = (call) => {
+      if (call === "write") throw new Error("store fault");
+    };
+    if (hasFailed) await copy.poll();
+    copy.store.before = () => {};
+    cluster.store.before = (call, name) => {
+      if (call === "write" && name.endsWith(".json")) throw new Error("store fault");
+    };
+    await write(cluster, 1);
+    const files = new Map(cluster.store.files);
+    await copy.poll();
+    assert.deepEqual([cluster.store.files, copy.state.conflict?.isBlocked], [files, true]);
+  });
+}

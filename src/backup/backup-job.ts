@@ -384,8 +384,13 @@ export class BackupJob {
     }
   }
 
+  /**
+   * Lists the location again if the head file has changed, or if another job stored the last entries. That job may have
+   * stored a further log file without recording it yet.
+   */
   async #confirmedClaim(): Promise<Claim | null> {
-    if (!(await this.#claim!.head.isUnchanged())) await this.#survey();
+    const { head } = this.#claim!;
+    if (head.endIndex !== this.#storedEnd.index || !(await head.isUnchanged())) await this.#survey();
     return this.#claim;
   }
 

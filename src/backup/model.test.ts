@@ -19,6 +19,8 @@ const regressionSeeds = [
   226615022,
   // A copy of a cluster continues a directory under another name.
   1658018674,
+  // A cluster stores a log file, but not its head file, after a copy of it has listed the location.
+  363838621,
 ];
 const seeds = chooseSeeds(seedCount, regressionSeeds);
 
