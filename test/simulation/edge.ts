@@ -129,6 +129,7 @@ export class SimulatedEdge {
 
   /** Simulated clients ignore the delay, as they do GOAWAY, so that they keep testing a sick member. */
   setHandshakeDelay(): void {}
+  redirectClients(): void {}
 
   goOffline(): void {
     this.#isOffline = true;

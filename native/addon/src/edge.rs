@@ -176,6 +176,12 @@ impl EdgeHandle {
         self.edge.set_handshake_delay(microseconds(milliseconds));
     }
 
+    /// Sends a graceful GOAWAY to all HTTP/2 clients, except those of the metrics listeners.
+    #[napi]
+    pub fn redirect_clients(&self) {
+        self.edge.redirect_clients();
+    }
+
     /// Closes the listeners and connections of clients, but not those for metrics.
     #[napi]
     pub fn go_offline(&self) {

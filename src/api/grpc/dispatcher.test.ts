@@ -121,7 +121,7 @@ class Harness {
         passwords: { verify },
         tokens: new SimpleTokens(0, () => 0),
       } as unknown as EtcdServer,
-      { drain: (into) => this.#drain(into), setHandshakeDelay: () => {} },
+      { drain: (into) => this.#drain(into), setHandshakeDelay: () => {}, redirectClients: () => {} },
       {
         requestLog: new RequestLog({ logger: silentLogger, logsDebug: false, slowAfterMs: 300 }),
         tracer: null,

@@ -27,7 +27,7 @@ import { Connections, logRejectedClient } from "./connections.js";
 import { HandedOverCalls } from "./handed-over-calls.js";
 import { type HeldCall, HeldCalls } from "./held-calls.js";
 import { Identities, type NoteUser } from "./identities.js";
-import { Redirector } from "./redirector.js";
+import { type RedirectingEdge, Redirector } from "./redirector.js";
 import { Router } from "./router.js";
 import { WriteQueue } from "./write-queue.js";
 
@@ -39,13 +39,12 @@ const queuedBytesMax = (8 << 20) + bufferBytes("edgeCalls");
 const connectionBytesMax = bufferBytes("connectionWindow");
 
 /** The source of call batches. In production this is the edge. */
-interface CallSource {
+interface CallSource extends RedirectingEdge {
   /**
    * Copies whole records into `into` and returns their length in bytes. Returns 0 if there are none, and -n if the
    * first record needs n bytes and does not fit.
    */
   drain(into: Uint8Array): number;
-  setHandshakeDelay(milliseconds: number): void;
 }
 
 interface DispatcherOptions extends CallObserverOptions {

@@ -5,9 +5,12 @@
  * and the call is handled as usual. New connections wait for their handshake, so a client that has a choice uses another
  * member in the meantime, and one that has none is served after the wait.
  *
+ * A member that is falling behind for lack of disk space moves its clients too. It may go offline before it can respond
+ * to another call, so it sends a GOAWAY on all connections at once, and none for later calls.
+ *
  * Thread: main.
  */
-import { gatewayCallBit, type CallBatchReader } from "../../platform/native/index.js";
+import { gatewayCallBit, type CallBatchReader, type Edge } from "../../platform/native/index.js";
 import { requestTimeoutMs, type CancelTimer, type EtcdServer } from "../../server/index.js";
 import { isLocalCall } from "./admission.js";
 import type { Router } from "./router.js";
@@ -25,18 +28,18 @@ const handshakeDelayMs = {
   offline: 0,
 } as const;
 
-interface Edge {
-  setHandshakeDelay(milliseconds: number): void;
-}
+export type RedirectingEdge = Pick<Edge, "setHandshakeDelay" | "redirectClients">;
 
 export class Redirector {
   readonly #server: EtcdServer;
-  readonly #edge: Edge;
+  readonly #edge: RedirectingEdge;
   readonly #router: Pick<Router, "endWatches" | "setWithdrawn">;
   #delayMs = 0;
+  #redirectsCalls = false;
+  #wasFallingBehind = false;
   #stopEndingWatches: CancelTimer | null = null;
 
-  constructor(server: EtcdServer, edge: Edge, router: Pick<Router, "endWatches" | "setWithdrawn">) {
+  constructor(server: EtcdServer, edge: RedirectingEdge, router: Pick<Router, "endWatches" | "setWithdrawn">) {
     this.#server = server;
     this.#edge = edge;
     this.#router = router;
@@ -46,9 +49,14 @@ export class Redirector {
   stateChanged(): void {
     const { core, config } = this.#server;
     const { state } = core.withdrawal.health;
-    const delayMs = handshakeDelayMs[core.isDiverged && config.autoWithdraw ? "withdrawn" : state];
+    const shownState = core.isDiverged && config.autoWithdraw ? "withdrawn" : state;
+    const isFallingBehind = core.space.isFallingBehind && config.autoWithdraw && state !== "offline";
+    const delayMs = handshakeDelayMs[isFallingBehind ? "withdrawn" : shownState];
+    this.#redirectsCalls = handshakeDelayMs[shownState] > 0;
     if (delayMs !== this.#delayMs) this.#edge.setHandshakeDelay(delayMs);
     this.#delayMs = delayMs;
+    if (isFallingBehind && !this.#wasFallingBehind) this.#edge.redirectClients();
+    this.#wasFallingBehind = isFallingBehind;
     // A client that checks health fails all of its calls if its only endpoint is not serving.
     this.#router.setWithdrawn(state === "stale" || state === "drained");
     if (state === "stale") return this.#keepEndingWatches();
@@ -58,7 +66,7 @@ export class Redirector {
 
   /** Must be called for each new call, before anything responds to it. */
   started(record: CallBatchReader): void {
-    if (this.#delayMs === 0 || record.callId >= gatewayCallBit) return;
+    if (!this.#redirectsCalls || record.callId >= gatewayCallBit) return;
     if (this.#server.core.isDiverged || !isLocalCall(record)) this.#server.replies.goAway(record.callId);
   }
 

@@ -81,6 +81,16 @@ test("a descriptor that any thread frees admits one waiting client", async (t) =
   }
 });
 
+test("a redirection reaches the connections of all threads, and their calls continue", async (t) => {
+  const { harness, calls } = await open(t);
+  const goAways = calls.map(({ client }) => once(client.session, "goaway"));
+  harness.edge.redirectClients();
+  await Promise.all(goAways);
+  for (const { callId } of calls) harness.writer.status(callId, 0, "");
+  harness.flush();
+  for (const { result } of calls) assert.equal((await result).code, 0);
+});
+
 test("going offline closes the connections of all threads, and frees their descriptors", async (t) => {
   const { harness, calls, connect } = await open(t, { descriptorsMax: threads });
   harness.edge.goOffline();

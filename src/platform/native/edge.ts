@@ -151,6 +151,7 @@ interface EdgeHandle {
   clientVersions(): ClientVersionCount[];
   setSlowAfter(milliseconds: number): void;
   setHandshakeDelay(milliseconds: number): void;
+  redirectClients(): void;
   goOffline(): void;
   goOnline(): void;
   setTls(tls: NativeTlsConfig): void;
@@ -268,6 +269,11 @@ export class Edge {
    */
   setHandshakeDelay(milliseconds: number): void {
     this.#native.setHandshakeDelay(milliseconds);
+  }
+
+  /** Sends a graceful GOAWAY to all HTTP/2 clients, except those of the metrics listeners. Their calls continue. */
+  redirectClients(): void {
+    this.#native.redirectClients();
   }
 
   /** Closes the listeners and connections of clients at once. The metrics listeners keep serving. */

@@ -31,10 +31,12 @@ class Harness {
   active: number[] = [noSpace, corrupt];
   readonly disk = new FakeDisk(2 ** 30);
   readonly withdrawal = { isQuorumFull: true as boolean | null, arePeersFull: false };
-  readonly raft = { leader: 2n, isLeader: false, commitIndex: 0 };
+  readonly raft = { leader: 2n, isLeader: false, commitIndex: 0, lastIndex: 0 };
   nowMs = 0;
   unblocked = 0;
   dropped = 0;
+  /** The value of `isFallingBehind` at each call of `stateChanged`. */
+  readonly changes: boolean[] = [];
   tombstoneBytes = 0;
   readonly view = { isServingLearner: false };
   readonly guard: SpaceGuard;
@@ -64,6 +66,7 @@ class Harness {
         symptoms: { droppedForSpace: () => void this.dropped++ },
         nowMs: () => this.nowMs,
         unblocked: () => void this.unblocked++,
+        stateChanged: () => void this.changes.push(this.guard.isFallingBehind),
         requests: { proposals: { heldBytes: 0 } },
       },
       publisher,
@@ -204,6 +207,44 @@ test("a member without space for the leader's entries clears an alarm that it ha
   harness.withdrawal.isQuorumFull = false;
   harness.guard.tick();
   assert.deepEqual(harness.diskStates.at(-1), { low: false, isRaised: false, isBehind: true, isOverQuota: false });
+});
+
+test("a member is falling behind from the first new entry that it drops until it has stored one", async () => {
+  const harness = new Harness("0", 0);
+  const { guard, disk, raft, withdrawal, changes } = harness;
+  const drop = (index: number): void => {
+    const entries = [EntryBatch.single({ term: 1, index, type: EntryType.Normal, data: new Uint8Array(100) })];
+    assert.equal(guard.admits(raftMessage("append", { entries })), false);
+  };
+  withdrawal.isQuorumFull = false;
+  raft.lastIndex = 5;
+  await disk.leave(0);
+  drop(5);
+  assert.equal(guard.isFallingBehind, false, "it already has that entry");
+  drop(6);
+  assert.equal(guard.isFallingBehind, true, "without a tick");
+  drop(7);
+  guard.tick();
+  raft.lastIndex = 6;
+  guard.tick();
+  assert.deepEqual(changes, [true, false]);
+
+  drop(7);
+  withdrawal.isQuorumFull = true;
+  guard.tick();
+  assert.deepEqual(changes.splice(2), [true, false], "no other member has more to offer");
+  withdrawal.isQuorumFull = false;
+  guard.tick();
+  await disk.leave(2 ** 30);
+  guard.tick();
+  assert.deepEqual(changes.splice(2), [true, false], "it has space again");
+
+  raft.lastIndex = 7;
+  await disk.leave(0);
+  drop(8);
+  harness.nowMs += 3500;
+  drop(8);
+  assert.deepEqual(changes.splice(2), [true, false], "the cluster has not continued without it");
 });
 
 test("a member that restarts without space for entries clears the alarm that its previous run did not see", async () => {

@@ -29,12 +29,21 @@ import type { DiskSpace } from "./disk-space.js";
 
 type Dependencies = Pick<
   MemberDependencies,
-  "config" | "logger" | "apply" | "identity" | "replies" | "nowMs" | "alarmBoard" | "disk" | "unblocked"
+  | "config"
+  | "logger"
+  | "apply"
+  | "identity"
+  | "replies"
+  | "nowMs"
+  | "alarmBoard"
+  | "disk"
+  | "unblocked"
+  | "stateChanged"
 > & {
   readonly view: Pick<ClusterView, "isServingLearner">;
   readonly withdrawal: Pick<Withdrawal, "isQuorumFull" | "arePeersFull">;
   readonly symptoms: Pick<Symptoms, "droppedForSpace">;
-  readonly raft: Pick<RaftLoop, "leader" | "isLeader" | "commitIndex">;
+  readonly raft: Pick<RaftLoop, "leader" | "isLeader" | "commitIndex" | "lastIndex">;
   readonly requests: { readonly proposals: Pick<Proposals, "heldBytes"> };
 };
 
@@ -56,6 +65,9 @@ export class SpaceGuard {
   #alarms: readonly ActiveAlarm[];
   /** Whether the member has dropped entries since its disk became low. It may then have any number of entries to catch up. */
   #hasDropped = false;
+  /** The first entry that the Raft log lacked when the member last dropped new entries, and since when it has. */
+  #missing = { index: 0, sinceMs: 0 };
+  #isFallingBehind = false;
   /** The value of `#needsAlarm` that was last acted on. */
   #neededAlarm = false;
   #blindClears = 0;
@@ -83,6 +95,14 @@ export class SpaceGuard {
   /** The cluster's active alarms. */
   get alarms(): readonly ActiveAlarm[] {
     return this.#alarms;
+  }
+
+  /**
+   * Whether the member has no space for the leader's next entry, and may be about to go offline. This lasts for at most
+   * half of the request timeout, because it stays online if no quorum commits without it. A change calls `stateChanged`.
+   */
+  get isFallingBehind(): boolean {
+    return this.#isFallingBehind;
   }
 
   /** Whether one more request could exceed the quota. */
@@ -115,12 +135,26 @@ export class SpaceGuard {
     const isRecovering = this.#neededAlarm && (this.hasNoSpaceAlarm || !entries.some(mayAddData));
     if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(entries, isRecovering);
     if (this.#disk.admitEntries(entries, isRecovering)) return true;
-    const { raft, symptoms } = this.#dependencies;
+    const { raft, symptoms, nowMs } = this.#dependencies;
     // These entries may include an alarm that the previous run proposed.
     if (!this.#hasDropped) this.#blindClears = blindClearsMax;
     this.#hasDropped = true;
+    const index = raft.lastIndex + 1;
+    if (index !== this.#missing.index && index <= (entries.at(-1)?.lastIndex ?? 0))
+      this.#missing = { index, sinceMs: nowMs() };
+    this.#updateFallingBehind();
     if (this.#disk.settle(raft.commitIndex)) symptoms.droppedForSpace();
     return false;
+  }
+
+  #updateFallingBehind(): void {
+    const { raft, nowMs, stateChanged } = this.#dependencies;
+    const { index, sinceMs } = this.#missing;
+    const isFallingBehind =
+      this.#hasDropped && raft.lastIndex < index && nowMs() - sinceMs < this.#timeoutMs / 2 && !this.#needsAlarm;
+    if (isFallingBehind === this.#isFallingBehind) return;
+    this.#isFallingBehind = isFallingBehind;
+    stateChanged();
   }
 
   /** Whether the disk is low, and the cluster cannot do without this member. */
@@ -140,6 +174,7 @@ export class SpaceGuard {
    */
   tick(): void {
     this.#hasDropped &&= this.#disk?.isLow === true;
+    this.#updateFallingBehind();
     if (this.#needsAlarm !== this.#neededAlarm) this.#updateDiskAlarm();
     if (this.#pendingRejections.length > 0) this.#rejectDueCalls(this.#dependencies.nowMs());
     if (this.#holdingSinceMs === null || this.holdsWrites) return;

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { rmSync } from "node:fs";
+import http2 from "node:http2";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
@@ -116,6 +117,19 @@ test("a member that has fallen behind disconnects its clients, says why, and ret
   for await (const { events } of watch) if (events.length > 0) break;
   const waiter = await full.call("KV/Range", { key: base64("lock/7") });
   assert.equal(waiter["count"], "1", "the disconnected caller keeps its place in the lock's queue");
+});
+
+test("a member sends its idle clients a GOAWAY before it goes offline", async (t) => {
+  const site = await start(t, [ours, ours, ours]);
+  if (site === null) return;
+  const session = http2.connect(`http://127.0.0.1:${site.full.clientPort}`);
+  t.after(() => session.destroy());
+  await once(session, "remoteSettings");
+  const firstEvent = new Promise((resolve) => {
+    for (const name of ["goaway", "error", "close"]) session.on(name, () => resolve(name));
+  });
+  await takeOffline(site);
+  assert.equal(await firstEvent, "goaway");
 });
 
 etcdTest("next to etcd members, a member stays offline across a restart, until it has space", async (t, { etcd }) => {

@@ -24,6 +24,8 @@ pub enum Notice {
     Serve(Admitted),
     /// Requests a shutdown. The first thread passes it on once it has closed the listeners, so no `Serve` follows.
     Shutdown { grace_ms: u64 },
+    /// The receiver is to send a graceful GOAWAY on the HTTP/2 connections of the client listeners.
+    Redirect,
     /// The client listeners are offline, so the receiver is to close their connections.
     Offline,
     /// `thread` has closed a connection.

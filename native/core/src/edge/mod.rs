@@ -253,6 +253,13 @@ impl Edge {
         self.shared.doorbells.iter().for_each(Doorbell::ring);
     }
 
+    /// Sends a graceful GOAWAY to all HTTP/2 clients, except those of the metrics listeners.
+    pub fn redirect_clients(&self) {
+        for thread in 0..self.shared.threads() {
+            self.shared.notify(thread, Notice::Redirect);
+        }
+    }
+
     /// Closes the listeners and connections of clients, but not those for metrics.
     pub fn go_offline(&self) {
         self.between_iterations(Server::go_offline);

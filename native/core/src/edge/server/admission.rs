@@ -226,6 +226,7 @@ impl Server {
     pub(super) fn handle_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Serve(client) => self.admit(client),
+            Notice::Redirect => self.redirect_clients(),
             Notice::Offline => self.drop_offline_clients(),
             Notice::Shutdown { grace_ms } => self.requested_grace_ms = Some(grace_ms),
             Notice::Closed { thread, listener } => {

@@ -1,11 +1,24 @@
 //! Takes the client listeners offline and brings them back, while the metrics listeners keep serving.
 
-use super::state::Server;
+use super::state::{ClientState, Server};
 use crate::edge::inbox::Notice;
 use crate::edge::socket::{ListenError, Listener};
 use mio::Token;
 
 impl Server {
+    /// Asks this thread's HTTP/2 clients to make their next calls on a new connection.
+    pub(super) fn redirect_clients(&mut self) {
+        for slot in 0..self.clients.len() {
+            if let Some(client) = &mut self.clients[slot]
+                && !self.listener_configs[client.listener].is_metrics
+                && let ClientState::Http2(connection) = &mut client.state
+            {
+                connection.start_shutdown(&self.context);
+                self.mark_dirty(slot as u32);
+            }
+        }
+    }
+
     /// Closes the client listeners and their connections at once, as the exit of the process would.
     pub fn go_offline(&mut self) {
         for (listener, config) in self.listeners.iter_mut().zip(&mut self.listener_configs) {
