@@ -27,6 +27,11 @@ export const simulatorMutations: readonly Mutation[] = [
     edit(world, "() => this.#agreeOnLeader()", "() => true"),
   ),
   falseFailure(
+    "a deposed leader counts as the leader of the next term",
+    "all of its messages",
+    edit("test/simulation/process", 'if (role !== "leader")', "if (!core.isLeader)"),
+  ),
+  falseFailure(
     "replaced entries must be durable",
     "a later leader",
     edit("test/simulation/message-durability", "if (isSuperseded(m, sender.disk))", "if (false)"),

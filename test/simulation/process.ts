@@ -172,12 +172,14 @@ export class MemberProcess {
     this.#offline.set(core.withdrawal.isOffline);
     this.dispatcher?.stateChanged();
     this.requireLeader.stateChanged();
-    trace?.leads(member, core.isLeader ? core.term : 0);
+    // During a group of messages, `core.isLeader` may belong to an earlier term than `core.term`.
+    const { role, term } = core.raft.node;
+    trace?.leads(member, role === "leader" ? term : 0);
     if (core.isDiverged && !member.world.members.some(({ hasDiverged }) => hasDiverged))
       member.world.fail("no false divergence", member.name);
-    if (!core.isLeader) return;
-    checker.leads(member, core.raft.node.term);
-    leaseChecks.promoted(member, core.term, this.appliedIndex);
+    if (role !== "leader") return;
+    checker.leads(member, term);
+    leaseChecks.promoted(member, term, this.appliedIndex);
   }
 }
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { batchOf } from "../../src/raft/batches.test-support.js";
-import type { Acknowledgment } from "../../src/raft/index.js";
+import type { Acknowledgment, Message } from "../../src/raft/index.js";
 import { Checker } from "./checker.js";
 import { durabilityViolation } from "./message-durability.js";
 import { healthyNetwork } from "./network.js";
@@ -80,6 +80,24 @@ test("an election may follow the loss of the leader just before the check of its
   t.mock.method(oracle, "all", () => {
     world.leader.restartAfter(500);
     return all();
+  });
+  assert.equal((await assertPasses(world))["elections"], 2);
+});
+
+test("a deposed leader may report a change of its state before it has processed all of its messages", async (t) => {
+  const world = worldWith({});
+  world.timeline.at(2000, () => {
+    const core = world.leader.process!.core!;
+    const { node } = core.raft;
+    const receive = node.receive.bind(node);
+    t.mock.method(node, "receive", (message: Message) => {
+      const outcome = receive(message);
+      // This only reports the state. In a seed, an append that does not fit on the disk does so.
+      core.setDiverged(false);
+      return outcome;
+    });
+    node.transferLeadership(node.confState.voters.find((id) => id !== node.id)!);
+    core.raft.pump();
   });
   assert.equal((await assertPasses(world))["elections"], 2);
 });
