@@ -78,6 +78,8 @@ export interface RunningPod {
 
 const pollMs = 1000;
 const restartDelayMs = 3000;
+/** The time to stop that a container has even if its preStop hook has used the whole grace period. */
+const shutdownMsMin = 2000;
 const api = "namespaces/default";
 
 export class SimulatedNode {
@@ -244,14 +246,14 @@ export class SimulatedNode {
     }
   }
 
+  /** Like a kubelet, kills a container that outlives its grace period. One that has only just started can miss SIGTERM. */
   async #terminate({ pod: { spec }, isDeleted }: RunningPod, container: Container): Promise<void> {
+    const gracePeriod = sleep(1000 * spec.terminationGracePeriodSeconds, null, { ref: false });
     const hook = spec.containers[0].lifecycle?.preStop.exec.command;
-    if (isDeleted && hook !== undefined)
-      await Promise.race([
-        container.exec(hook),
-        sleep(1000 * spec.terminationGracePeriodSeconds, null, { ref: false }),
-      ]);
-    await container.stop();
+    if (isDeleted && hook !== undefined) await Promise.race([container.exec(hook), gracePeriod]);
+    const stopped = container.stop();
+    const deadline = gracePeriod.then(() => sleep(shutdownMsMin, null, { ref: false }));
+    if ((await Promise.race([stopped, deadline])) === null) await container.stop("SIGKILL");
   }
 
   /** Returns the directory of each volume, or null while a claim or Secret is missing. */
