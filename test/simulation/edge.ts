@@ -127,7 +127,7 @@ export class SimulatedEdge {
     return length;
   }
 
-  /** Simulated clients ignore the delay, as they do GOAWAY, so that they keep testing a sick member. */
+  /** Simulated clients ignore handshake delays and GOAWAY, so that they keep testing a sick member. */
   setHandshakeDelay(): void {}
   redirectClients(): void {}
 

@@ -79,7 +79,7 @@ export interface MemberDependencies {
   readonly onLogLoss?: () => void;
   /** Called when calls can be accepted again after `blocked` was true. */
   readonly unblocked: () => void;
-  /** Called when the leader, members, alarms or cluster version have changed. */
+  /** Called when the leader, members, alarms, cluster version or the ability to serve clients have changed. */
   readonly stateChanged: () => void;
   /** Called when this member has been removed from the cluster and must stop. May be called more than once. */
   readonly removed: () => void;

@@ -27,7 +27,7 @@ export interface ServerDependencies {
   readonly leaseCheckpointMs?: number;
   /** Called when calls can be accepted again after `blocked` was true. */
   readonly unblocked: () => void;
-  /** Called when the leader, members, alarms or cluster version have changed. */
+  /** Called when the leader, members, alarms, cluster version or the ability to serve clients have changed. */
   readonly stateChanged: () => void;
   /** Called when the member has been removed from its cluster and should stop. */
   readonly removed: () => void;
