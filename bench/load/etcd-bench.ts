@@ -2,6 +2,7 @@
 import { realpathSync } from "node:fs";
 import { join } from "node:path";
 import { packageRoot } from "../../src/platform/base/index.js";
+import { exitOnSignalsAsInit } from "../../src/platform/native/index.js";
 import { etcdBenchUsage, readOptions } from "./options.js";
 import { benchRunningCluster } from "./running/index.js";
 
@@ -15,6 +16,7 @@ async function main(args: readonly string[]): Promise<void> {
   if (!(await benchRunningCluster(options, loadGenerator))) process.exitCode = 1;
 }
 
+exitOnSignalsAsInit();
 main(process.argv.slice(2)).catch((error: Error) => {
   console.error(`bench: ${error.message}`);
   // A connection attempt to an unresponsive endpoint would keep the process alive.

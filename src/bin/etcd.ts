@@ -59,7 +59,7 @@ import {
   requireAuth,
 } from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
-import { exitBySignal, exitOnFatalSignalsAsInit } from "./exit-by-signal.js";
+import { exitBySignal } from "./exit-by-signal.js";
 import { productVersion } from "./version.js";
 
 /** Time limit for a graceful shutdown, excluding the leadership transfer. After it, the process exits anyway. */
@@ -330,7 +330,6 @@ async function main(): Promise<void> {
   );
   installCrashHandler();
   for (const signal of ["SIGTERM", "SIGINT"] as const) process.on(signal, () => void member.stop(signal));
-  exitOnFatalSignalsAsInit();
   const { level: levelAtStart } = logger;
   process.on("SIGUSR1", () => member.setLogLevel("debug"));
   process.on("SIGUSR2", () => member.setLogLevel(levelAtStart));

@@ -1,5 +1,5 @@
 /** The etcdctl command. */
-import { runTool } from "../tools/cli/index.js";
 import { etcdctl } from "../tools/etcdctl/index.js";
+import { startTool } from "./start-tool.js";
 
-void runTool(etcdctl(), process.argv.slice(2), process.env);
+void startTool(etcdctl());

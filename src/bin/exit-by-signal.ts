@@ -17,11 +17,3 @@ export function exitBySignal(signal: NodeJS.Signals, isHandledByEtcd = false): v
   process.removeAllListeners(signal);
   process.kill(process.pid, signal);
 }
-
-/** Makes SIGHUP and SIGQUIT end the process if it is PID 1, as their default action does for any other process. */
-export function exitOnFatalSignalsAsInit(): void {
-  if (process.pid !== 1) return;
-  // A listener for SIGHUP means that it is ignored, as under nohup (see process.ts).
-  for (const signal of ["SIGHUP", "SIGQUIT"] as const)
-    if (process.listenerCount(signal) === 0) process.on(signal, () => exitNow(unhandledStatus));
-}

@@ -9,7 +9,7 @@
 import { closeSync, openSync, readFileSync, writeFile, writeFileSync, writeSync } from "node:fs";
 import { Writable } from "node:stream";
 import { cgroupMemoryLimit, prestartThread, setMemoryLimit } from "../platform/base/index.js";
-import { sizePools } from "../platform/native/index.js";
+import { exitOnSignalsAsInit, sizePools } from "../platform/native/index.js";
 import { listenEarly } from "./early-listen.js";
 
 /**
@@ -81,6 +81,7 @@ const informationFlag = /^--?(h|help|version)$/;
 keepStdioBlocking();
 ignoreSignals();
 holdStopSignals();
+exitOnSignalsAsInit();
 try {
   // Set the process name, for `pgrep -x` and `ps -C`. Threads created later inherit it until they set their own.
   // Unlike /proc/self/comm, this path is also writable in a program with a file capability.

@@ -4,7 +4,7 @@ import { createLogger, type RootLogger } from "../platform/base/index.js";
 import { exactArguments, execute } from "../tools/cli/index.js";
 import { notifyServiceManager, writeBounded } from "../platform/native/index.js";
 import { proxies } from "../tools/proxy/index.js";
-import { exitBySignal, exitOnFatalSignalsAsInit } from "./exit-by-signal.js";
+import { exitBySignal } from "./exit-by-signal.js";
 
 /**
  * Disables async context binding, which Node's HTTP/2 client performs for each request and which nothing here uses. In
@@ -24,7 +24,6 @@ function ready(logger: RootLogger): void {
   }
 }
 
-exitOnFatalSignalsAsInit();
 let received: NodeJS.Signals | undefined;
 const stopped = new Promise<void>((resolve) => {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {

@@ -7,3 +7,9 @@ use napi_derive::napi;
 pub fn exit_now(code: i32) {
     etcd_core::sys::exit::exit_now(code)
 }
+
+/// Makes the signal with this number exit the process with status 2, without running any cleanup.
+#[napi]
+pub fn exit_on_signal(signal: i32) {
+    etcd_core::sys::exit::exit_on_signal(signal)
+}

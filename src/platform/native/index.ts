@@ -113,6 +113,7 @@ export {
   allowsUnixSockets,
   DirLock,
   exitNow,
+  exitOnSignalsAsInit,
   forbiddenCalls,
   installCrashHandler,
   notifyServiceManager,

@@ -13,6 +13,7 @@ const native = addon as {
   allowsUnixSockets(): boolean;
   forbiddenCalls(): string[];
   exitNow(code: number): never;
+  exitOnSignal(signal: number): void;
   installCrashHandler(): void;
   pinSocketToFd(path: string, descriptor: number): void;
   scheduleAsBatch(threadId: number): void;
@@ -45,6 +46,26 @@ export const DirLock = {
  * write: LMDB's cleanup would sync again, and that sync could report success for data that the first one lost.
  */
 export const exitNow: (code: number) => never = native.exitNow;
+
+/**
+ * The kernel discards a signal for which PID 1, the first process of a container, has no handler. In that process, this
+ * replaces the default action of the signals that stop a program: while one has no listener, it causes an exit with
+ * status 2, as in a Go program. The handler is native, so it also works while the event loop is blocked.
+ *
+ * Thread: the main thread.
+ */
+export function exitOnSignalsAsInit(): void {
+  if (process.pid !== 1) return;
+  const { signals } = process.getBuiltinModule("node:os").constants;
+  for (const signal of ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const) {
+    const replaceDefault = (): void => {
+      if (process.listenerCount(signal) === 0) native.exitOnSignal(signals[signal]);
+    };
+    replaceDefault();
+    // Node restores the default action when the last listener is removed.
+    process.on("removeListener", replaceDefault);
+  }
+}
 
 /**
  * Installs a handler, for all threads, for crashes that are caused by reading the database through LMDB's memory map.
