@@ -122,7 +122,7 @@ testWithBoth("as PID 1, etcdctl exits with 2 on a signal that its command does n
   }
 });
 
-testWithBoth("as PID 1, etcdctl stops while it reads its input, and releases a lock", async (t, { etcd, etcdctl }) => {
+testWithBoth("as PID 1, etcdctl stops while it reads input, and releases its locks", async (t, { etcd, etcdctl }) => {
   if (!hasNamespaces) return t.skip("needs PID namespaces");
   const member = await launch(t, etcd, []);
   await member.ready();
@@ -134,6 +134,11 @@ testWithBoth("as PID 1, etcdctl stops while it reads its input, and releases a l
   const holder = launchTool(t, [etcdctl, endpoints, "lock", "name", "--ttl=600"]);
   await once(holder.stdout, "data");
   assert.equal(await toolExitCodeAfter(holder, "SIGTERM"), 0);
+
+  // The read between two signals keeps the kernel from merging them.
+  const program = ["sh", "-c", 'for i in 1 2 3; do kill -TERM 1; "$@" get name; done', "sh", etcdctl, endpoints];
+  const runner = launchTool(t, [etcdctl, endpoints, "lock", "name", "--ttl=600", "--", ...program]);
+  assert.deepEqual(await once(runner, "exit"), [0, null], "repeated signals let the program finish");
   const { status, stdout } = spawnSync(etcdctl, [endpoints, "get", "--prefix", "name"], { encoding: "utf8" });
   assert.deepEqual([status, stdout], [0, ""]);
 });

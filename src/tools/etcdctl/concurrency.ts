@@ -70,10 +70,12 @@ async function acquire(etcd: EtcdClient, name: Uint8Array, value: Uint8Array, tt
   return { key, revision: own.header?.revision ?? 0, release, hold };
 }
 
+const interrupts = ["SIGINT", "SIGTERM"] as const;
+
 /** Resolves on the first SIGINT or SIGTERM, so that the command can release its lock or resign before it exits. */
 function waitForInterrupt(): Promise<"interrupted"> {
   return new Promise((resolve) => {
-    for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve("interrupted"));
+    for (const signal of interrupts) process.once(signal, () => resolve("interrupted"));
   });
 }
 
@@ -93,6 +95,8 @@ async function withCommandErrors<T>(body: () => Promise<T>): Promise<T> {
  */
 async function runLocked(program: readonly string[], holder: Holder, environment: Environment): Promise<void> {
   const lockVariables = { ETCD_LOCK_KEY: textOf(holder.key), ETCD_LOCK_REV: String(holder.revision) };
+  // An exit would let the lock expire while the program still runs.
+  for (const signal of interrupts) process.on(signal, () => {});
   const failure = await runProgram(program, { ...lockVariables, ...environment });
   await holder.release();
   if (failure !== null) throw new CommandError(failure.code, failure.text);
