@@ -58,6 +58,24 @@ test("proposals are not numbered for an etcd leader, or before a new leader's fi
   assert.deepEqual([sender.number(proposal(2), 0), sender.unconfirmed], [proposal(2), []]);
 });
 
+test("a leader that has restarted accepts new proposals as soon as it has reconnected", () => {
+  const [sender] = connected();
+  const earlier = sender.number(proposal(1), 0);
+  const restarted = new ProposalFilter(12);
+  sender.noteReconnect();
+  assert.deepEqual(restarted.accept(sender.number(proposal(2), 0)), proposal(2));
+  assert.deepEqual([sender.unconfirmed, restarted.accept(earlier)], [[earlier], null]);
+});
+
+test("after a reconnection, a heartbeat makes proposals resendable again", () => {
+  const [sender, filter] = connected();
+  const earlier = sender.number(proposal(1), 0);
+  sender.noteReconnect();
+  deliver(sender, filter.confirmIn(heartbeat(1), false));
+  const later = sender.number(proposal(2), 0);
+  assert.deepEqual(sender.unconfirmed, [earlier, later]);
+});
+
 test("the proposals of a restarted follower are not mistaken for those of its previous run", () => {
   const [sender, filter] = connected();
   for (let id = 0; id < 5; id++) {
@@ -89,6 +107,7 @@ test("no proposal is accepted twice under random loss, delay, duplication and re
     const action = prng.uint32() % 200;
     if (action === 0) sender = new ProposalSender(timeoutMs);
     else if (action === 1) filter = new ProposalFilter(100 + ++term);
+    else if (action === 2) sender.noteReconnect();
     else if (action < 6) inFlight.push(...sender.unconfirmed);
     else if (action < 25) inFlight.push(filter.confirmIn(heartbeat(term), false));
     else if (action < 65) inFlight.push(sender.number(proposal(step), step));

@@ -31,6 +31,8 @@ export class ProposalSender {
   #retainedBytes = 0;
   /** The leader's session, or 0 if it has none, as etcd members do not. */
   #session = 0;
+  /** Whether the peer has reconnected since its last heartbeat. */
+  #mayHaveRestarted = false;
   #term = 0;
   #next = 0;
 
@@ -51,7 +53,7 @@ export class ProposalSender {
 
   /** Returns the message to send for a proposal of this member. */
   number(proposal: Proposal, nowMs: number): Proposal {
-    if (this.#session === 0) return proposal;
+    if (this.#session === 0 || this.#mayHaveRestarted) return proposal;
     const bytes = proposal.entries.reduce((sum, batch) => sum + batch.bytes.length, 0);
     this.#dropWhile(() => this.#retained.length >= retainedMax || this.#retainedBytes + bytes > retainedBytesMax);
     const number = this.#next++;
@@ -69,6 +71,14 @@ export class ProposalSender {
     return numbered;
   }
 
+  /**
+   * Called when the peer opens a new stream. If it has restarted, it would drop a numbered proposal, but holds any other
+   * until there is a leader. New proposals are therefore sent once, without a number, until its next heartbeat.
+   */
+  noteReconnect(): void {
+    this.#mayHaveRestarted = true;
+  }
+
   /** Must be called with the term of each append and heartbeat from the peer, before Raft receives that message. */
   noteTerm(term: number): void {
     if (term <= this.#term) return;
@@ -81,6 +91,7 @@ export class ProposalSender {
   noteHeartbeat({ term, link }: Heartbeat, nowMs: number): void {
     if (term < this.#term || link === undefined || link.session === 0) return;
     const { session, expectedNumber: expected } = link;
+    this.#mayHaveRestarted = false;
     // A late proposal from before this member's restart can raise the expected number above all of this run's.
     if (session !== this.#session || expected > this.#next) {
       this.#startSession(session);

@@ -160,7 +160,10 @@ export class RemotePeer {
     this.supportsReplacement = request.supportsReplacement;
     this.supportsConditions = request.supportsConditions;
     this.#pipeline.snapshotTimeouts.peerMayHaveReset();
-    this.#mustResend ||= kind === StreamKind.Message && this.#path === null;
+    if (kind === StreamKind.Message && this.#path === null) {
+      this.#mustResend = true;
+      this.#proposals.noteReconnect();
+    }
     (kind === StreamKind.MsgApp ? this.#appends : this.#others).attach(request);
   }
 
