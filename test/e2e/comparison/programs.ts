@@ -84,7 +84,10 @@ export async function startProxy(
   // HAProxy checks the members' health, and nginx does not. Neither ends a stream for being idle.
   if (proxy === "nginx") return startBalancer(owner, proxy, endpoints, "grpc_read_timeout 1h; client_body_timeout 1h;");
   const checked = endpoints.map((each) => `${each} check check-proto h1`);
-  if (proxy === "haproxy") return startBalancer(owner, proxy, checked, "option httpchk GET /readyz");
+  // Without redispatch, calls to a stopped member fail on either server, except that a JSON watch delays etcd's
+  // shutdown until the checks have noticed it (docs/migrate.md).
+  const rules = "option httpchk GET /readyz\n  option redispatch";
+  if (proxy === "haproxy") return startBalancer(owner, proxy, checked, rules);
   const endpoint = `127.0.0.1:${(await freePorts(1))[0]}`;
   const flags = [`--endpoints=${endpoints.join()}`, `--listen-addr=${endpoint}`, `--data-dir=${directory}/proxy`];
   const process = Member.launchBare(
