@@ -121,6 +121,7 @@ class TestMember implements PeerHandler {
   unreachable(id: bigint): void {
     this.unreachableIds.add(id);
   }
+  peerDisconnected(): void {}
   peerExited(id: bigint): void {
     this.exitedIds.add(id);
   }

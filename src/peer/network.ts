@@ -112,6 +112,8 @@ export interface PeerHandler {
   openStore(): Promise<SnapshotBytes>;
   /** Called when messages to `id` were lost, because the peer is unreachable. Never called from `send`. */
   unreachable(id: bigint): void;
+  /** Called when the stream that carries proposals to peer `id` has closed. Never called from `send`. */
+  peerDisconnected(id: bigint): void;
   /** Called when etcd-ts peer `id` appears to have exited: its connections and its port are closed. */
   peerExited(id: bigint): void;
   /**

@@ -377,6 +377,7 @@ export class RemotePeer {
       lost: (unsent) => {
         logger.warn("lost TCP streaming connection with remote peer", fields);
         if (unsent && this.#path === null) handler.unreachable(id);
+        if (kind === StreamKind.Message && this.#path === null) handler.peerDisconnected(id);
         this.#checkExited();
       },
       sent: (bytes) => sentBytes.inc(bytes),

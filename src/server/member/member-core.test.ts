@@ -224,6 +224,39 @@ test("without a leader, holds a peer's writes until there is one or they time ou
   }
 });
 
+test("holds proposals after the leader has disconnected, until it or a successor sends a message", async () => {
+  for (const next of [{ from: 2n }, { from: 3n, term: 3 }]) {
+    const harness = new Harness(3);
+    const request = encodePutRequest({ key: Buffer.from("a client's key") });
+    const receivers = (): bigint[] =>
+      ofKind("proposal", harness.sent)
+        .filter(({ entries }) => Buffer.from(entries[0]!.bytes).includes(Buffer.from(request)))
+        .map(({ to }) => to);
+    harness.receive("heartbeat", { commit: 0 });
+    harness.core.peerDisconnected(3n);
+    harness.propose(7, request);
+    harness.core.peerDisconnected(2n);
+    harness.propose(8, request);
+    harness.core.tick();
+    assert.deepEqual(receivers(), [2n]);
+    harness.receive("heartbeat", { commit: 0, ...next });
+    await nextTurn();
+    assert.deepEqual(receivers(), [2n, next.from]);
+  }
+});
+
+test("a proposal that is held for a disconnected leader times out like one that was sent", () => {
+  const harness = new Harness(3);
+  harness.receive("heartbeat", { commit: 0 });
+  harness.propose(7);
+  harness.core.peerDisconnected(2n);
+  harness.propose(8);
+  harness.now += 7000;
+  harness.core.tick();
+  assert.match(harness.failed.get(7)!.message, /^etcdserver: request timed out/);
+  assert.equal(harness.failed.get(8)?.message, harness.failed.get(7)!.message);
+});
+
 test("fails proposals lost with an exited leader once the next leader commits an entry", async () => {
   for (const hasExited of [true, false]) {
     const harness = new Harness(3);

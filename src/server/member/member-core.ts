@@ -248,9 +248,13 @@ export class MemberCore implements RaftListener {
     this.raft.writes.poll();
     // A follower that is short of memory drops entries, as a network may. The leader then sends them again.
     const dropsEntries = this.raft.isBacklogged || this.#dependencies.garbage?.isPaused === true;
+    let isLeaderHeard = false;
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i]!;
-      if (message.from === this.leader) this.symptoms.leaderHeard();
+      if (message.from === this.leader) {
+        isLeaderHeard = true;
+        this.symptoms.leaderHeard();
+      }
       if (message.kind === "append") {
         // Without a rejection, the leader does not keep resending entries for which there is no space.
         if ((!dropsEntries || message.entries.length === 0) && this.space.admits(message)) node.receive(message);
@@ -258,6 +262,7 @@ export class MemberCore implements RaftListener {
       else if (node.receive(message) === "logLost" && message.kind === "heartbeat") this.#failOnLogLoss(message);
       else if (message.kind === "timeoutNow") this.priority.chosen();
     }
+    if (isLeaderHeard) this.requests.proposals.leaderHeard();
     this.raft.pump();
     this.#dependencies.replies.flush();
   }
@@ -306,6 +311,11 @@ export class MemberCore implements RaftListener {
   unreachable(id: bigint): void {
     this.raft.node.unreachable(id);
     this.raft.pump();
+  }
+
+  /** Called when the stream that carries proposals to peer `id` has closed. */
+  peerDisconnected(id: bigint): void {
+    if (id === this.leader) this.requests.proposals.leaderDisconnected();
   }
 
   /** Called when the process of peer `id` has exited. */
@@ -413,6 +423,7 @@ export class MemberCore implements RaftListener {
     if (leader !== none) {
       this.#leaderChanges++;
       this.symptoms.leaderHeard();
+      proposals.leaderHeard();
       proposals.proposeHeld();
       reads.resend(this.#dependencies.nowMs());
     }

@@ -131,6 +131,10 @@ export class PeerService implements PeerHandler {
     this.#options.core.unreachable(id);
   }
 
+  peerDisconnected(id: bigint): void {
+    this.#options.core.peerDisconnected(id);
+  }
+
   peerExited(id: bigint): void {
     this.#options.core.peerExited(id);
   }

@@ -1,6 +1,6 @@
 /**
- * Tracks batches of proposals to completion: holds them while there is no leader or this leader has just resumed from a
- * pause, proposes them to Raft, and waits until they reach the apply thread or time out.
+ * Tracks batches of proposals to completion: holds them while there is no connected leader or this leader has just
+ * resumed from a pause, proposes them to Raft, and waits until they reach the apply thread or time out.
  *
  * Thread: main. The caller must reject further proposals while `isOverfull` is true.
  */
@@ -45,6 +45,7 @@ export class Proposals {
   readonly #options: ProposalsOptions;
   #leaderless: PendingBatch[] = [];
   #leaderlessBytes = 0;
+  #isLeaderDisconnected = false;
   #failedCount = 0;
   /** The term in which the last proposal was made. */
   #term = 0;
@@ -96,7 +97,22 @@ export class Proposals {
   /** Whether there is a leader that accepts proposals. It does not during a leadership transfer. */
   get #hasLeader(): boolean {
     const { node } = this.#options;
-    return node.leader !== none && node.transferee === none;
+    return node.leader !== none && node.transferee === none && !this.#isLeaderDisconnected;
+  }
+
+  /**
+   * Holds new proposals until `leaderHeard`. If the leader has crashed, a proposal that was sent to it could not be sent
+   * to its successor, because it might then be applied twice.
+   */
+  leaderDisconnected(): void {
+    this.#isLeaderDisconnected = true;
+  }
+
+  /** Called when a message from the leader has arrived, or a new leader is known. */
+  leaderHeard(): void {
+    if (!this.#isLeaderDisconnected) return;
+    this.#isLeaderDisconnected = false;
+    this.proposeHeld();
   }
 
   /** Proposes the held batches if there is a leader now. */
@@ -132,14 +148,15 @@ export class Proposals {
 
   /** Fails the calls that have timed out. Their proposals may still be applied. */
   expire(nowMs: number, cluster: TimeoutErrorSource): void {
-    const { waiters, timeoutMs } = this.#options;
+    const { node, waiters, timeoutMs } = this.#options;
     waiters.expire(nowMs, (callId, startMs) => this.#failCall(callId, cluster.lateError(startMs)));
     while (this.#leaderless.length > 0 && this.#leaderless[0]!.startMs + timeoutMs <= nowMs) {
-      const { proposals } = this.#leaderless.shift()!;
+      const { proposals, startMs } = this.#leaderless.shift()!;
       this.#leaderlessBytes -= proposals.batch.bytes.length;
       // As in etcd, a proposal that times out without a leader fails with the plain context deadline error.
-      for (const callId of proposals.callIds)
-        if (callId !== 0) this.#failCall(callId, new ErrContextDeadlineExceeded());
+      const hasLeader = this.#isLeaderDisconnected && node.leader !== none;
+      const error = hasLeader ? cluster.lateError(startMs) : new ErrContextDeadlineExceeded();
+      for (const callId of proposals.callIds) if (callId !== 0) this.#failCall(callId, error);
     }
   }
 

@@ -41,6 +41,7 @@ class ScriptedFollower {
       receiveSnapshot: () => assert.fail("unexpected snapshot"),
       openStore: () => assert.fail("unexpected download"),
       unreachable: () => {},
+      peerDisconnected: () => {},
       peerExited: () => {},
       isRemoved: () => false,
       removed: () => {},
