@@ -3,7 +3,7 @@
  * client gives up while the disk is slow, and a failing disk. All tests need strace and are skipped without it.
  */
 import assert from "node:assert/strict";
-import { mkdirSync, realpathSync } from "node:fs";
+import { mkdirSync, readdirSync, realpathSync } from "node:fs";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { test } from "node:test";
 import {
@@ -189,8 +189,8 @@ for (const { name, dataDir, walDir } of firstStarts) {
 }
 
 /**
- * strace injection that delays fdatasync by 1.5 s, starting with each thread's 13th call. A first start makes fewer
- * calls than that.
+ * strace injection that delays fdatasync by 1.5 s, starting with each thread's 13th call. A first start waits for
+ * fewer calls than that.
  */
 const slowSync = "fdatasync:delay_enter=1500000:when=13+";
 /** A gRPC timeout that is well above the time to write the WAL, and well below the delayed fdatasync that follows. */
@@ -276,10 +276,17 @@ const slowDisk = inTempDir(async (dir) => {
 test("a deadline or cancellation does not withdraw a proposed write", { skip }, slowDisk);
 
 /**
- * strace injection that fails fdatasync permanently, like a broken disk, starting with each thread's 150th call. A first
- * start makes fewer calls than that.
+ * Creates a data directory, and returns strace flags that fail the syncs of its first WAL segment permanently, like a
+ * broken disk, starting with the 150th. A start syncs that file less often. The flags must name the file, because the
+ * next segment is synced after each write of zeros, which can happen 150 times before the member is ready.
  */
-const failingSync = "fdatasync:error=EIO:when=150+";
+async function prepareFailingWal(options: MemberOptions): Promise<string[]> {
+  await (await Member.start(options)).kill();
+  const walDir = join(options.dataDir, "member", "wal");
+  const [firstSegment] = readdirSync(walDir).filter((name) => /^0{15}1-.*\.seg$/.test(name));
+  return ["-P", join(walDir, firstSegment!), "-e", "inject=fdatasync:error=EIO:when=150+"];
+}
+
 const lanes = 4;
 const putsPerLaneMax = 1000;
 
@@ -326,7 +333,7 @@ async function keysOf(options: MemberOptions): Promise<Set<string>> {
 
 const failingDisk = inTempDir(async (dir) => {
   const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"));
-  const inject = ["-e", `inject=${failingSync}`];
+  const inject = await prepareFailingWal(options);
   const traced = new TracedMember(options, join(dir, "trace"), ["pwrite64", "fdatasync"], inject);
   try {
     await traced.member.ready();
