@@ -153,9 +153,9 @@ export class Proposals {
     while (this.#leaderless.length > 0 && this.#leaderless[0]!.startMs + timeoutMs <= nowMs) {
       const { proposals, startMs } = this.#leaderless.shift()!;
       this.#leaderlessBytes -= proposals.batch.bytes.length;
-      // As in etcd, a proposal that times out without a leader fails with the plain context deadline error.
-      const hasLeader = this.#isLeaderDisconnected && node.leader !== none;
-      const error = hasLeader ? cluster.lateError(startMs) : new ErrContextDeadlineExceeded();
+      // etcd would have sent it to a disconnected leader. Without a leader, it fails with the context deadline error.
+      const wouldBeSent = this.#isLeaderDisconnected && node.leader !== none;
+      const error = wouldBeSent ? cluster.lateError(startMs) : new ErrContextDeadlineExceeded();
       for (const callId of proposals.callIds) if (callId !== 0) this.#failCall(callId, error);
     }
   }
