@@ -72,6 +72,11 @@ export class Deployment {
     return this.machines.cluster.members;
   }
 
+  /** Holds the files of the clients and proxies. */
+  get directory(): string {
+    return dirname(this.members[0]!.dataDir);
+  }
+
   /** The flags with which etcdctl is authorized. */
   get userFlags(): readonly string[] {
     return this.#schedule.hasPasswords ? [`--user=root:${password}`] : [];
@@ -273,7 +278,7 @@ export class Deployment {
 
   async #startClient(index: number, command: Command): Promise<Probe> {
     const client = this.#schedule.clients[index]!;
-    const directory = dirname(this.members[0]!.dataDir);
+    const { directory } = this;
     const endpoints = client.members.map((i) => `127.0.0.1:${this.members[i]!.clientPort}`);
     const proxy = client.proxy && (await startProxy(this, client.proxy, endpoints, { etcd: this.#etcd, directory }));
     // etcd's gRPC proxy renews leases without the client's token, which both servers reject.

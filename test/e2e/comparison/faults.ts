@@ -2,17 +2,28 @@
 import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { ourBinaries, until, type ClusterMember } from "../../support/index.js";
+import { freePorts, ourBinaries, until, type ClusterMember } from "../../support/index.js";
 import { writeBurst } from "../cluster/sick-cluster.js";
 import type { DiskSettings } from "../power-loss/volatile-disk.js";
 import type { Deployment } from "./deployment.js";
+import { setHealthCheckPort } from "./programs.js";
 import type { ScheduledFault } from "./schedule.js";
 
 const stalledSyncs = { all: /./, wal: /\/wal\//, snap: /\/snap\// };
 
-/** etcd has no drain, so its cluster runs undisturbed. */
+/**
+ * etcd has no drain, so its members run undisturbed. Only HAProxy's health check fails, as for a drained member.
+ * Otherwise HAProxy would send a third of etcd's calls to a member with a second fault, but half of ours.
+ */
+async function imitateDrain(deployment: Deployment, member: ClusterMember, durationMs: number): Promise<void> {
+  const backend = deployment.members.indexOf(member);
+  const [closedPort] = await freePorts(1);
+  await setHealthCheckPort(deployment.directory, backend, closedPort!);
+  await delay(durationMs);
+  await setHealthCheckPort(deployment.directory, backend, member.clientPort);
+}
+
 async function drain(deployment: Deployment, member: ClusterMember, durationMs: number): Promise<void> {
-  if (deployment.server === "etcd") return delay(durationMs);
   const { header } = await deployment.call("Maintenance/Status", {}, member);
   const id = BigInt((header as { member_id: string }).member_id).toString(16);
   const flags = [`--endpoints=127.0.0.1:${deployment.members[2]!.clientPort}`, "--command-timeout=60s"];
@@ -77,6 +88,6 @@ export async function runFault(deployment: Deployment, fault: ScheduledFault, le
     case "burst":
       return writeBurst((request) => deployment.call("KV/Put", request), fault.durationMs);
     case "drain":
-      return drain(deployment, member, fault.durationMs);
+      return (deployment.server === "etcd" ? imitateDrain : drain)(deployment, member, fault.durationMs);
   }
 }

@@ -1,8 +1,11 @@
 /** Builds or installs the adapters of the client libraries, and starts the proxies. */
+import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { cp, readFile } from "node:fs/promises";
+import { connect } from "node:net";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import {
   cached,
@@ -74,6 +77,15 @@ export async function adapterOf({ library, proxy }: ClientPlan): Promise<Command
   return adapters[library]();
 }
 
+const haproxySocketIn = (directory: string): string => join(directory, "haproxy.sock");
+
+/** Directs the health checks for one backend, of the HAProxy that was started with `directory`, to `port`. */
+export async function setHealthCheckPort(directory: string, backend: number, port: number): Promise<void> {
+  const socket = connect(haproxySocketIn(directory));
+  socket.write(`set server etcd/member${backend} check-port ${port}\n`);
+  assert.equal((await text(socket)).trim(), "", "HAProxy reports no error");
+}
+
 /** Starts a proxy that runs until `owner` calls its cleanup, and returns its endpoint. */
 export async function startProxy(
   owner: Parameters<typeof startBalancer>[0],
@@ -87,7 +99,7 @@ export async function startProxy(
   // Without redispatch, calls to a stopped member fail on either server, except that a JSON watch delays etcd's
   // shutdown until the checks have noticed it (docs/migrate.md).
   const rules = "option httpchk GET /readyz\n  option redispatch";
-  if (proxy === "haproxy") return startBalancer(owner, proxy, checked, rules);
+  if (proxy === "haproxy") return startBalancer(owner, proxy, checked, rules, haproxySocketIn(directory));
   const endpoint = `127.0.0.1:${(await freePorts(1))[0]}`;
   const flags = [`--endpoints=${endpoints.join()}`, `--listen-addr=${endpoint}`, `--data-dir=${directory}/proxy`];
   const process = Member.launchBare(

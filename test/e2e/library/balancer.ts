@@ -38,11 +38,13 @@ export async function startBalancer(
   name: BalancerName,
   backends: readonly string[],
   rules = "",
+  haproxyAdminSocket?: string,
 ): Promise<string> {
   const [command, directory, [port = 0]] = await Promise.all([debianDaemon(name), temporaryDir(), freePorts(1)]);
   const file = join(directory.path, "config");
   const addresses = backends.map((backend) => backend.replace("http://", ""));
-  await writeFile(file, configs[name](port, addresses, rules, directory.path));
+  const admin = haproxyAdminSocket === undefined ? "" : `global\n  stats socket ${haproxyAdminSocket} level admin\n`;
+  await writeFile(file, admin + configs[name](port, addresses, rules, directory.path));
   const args = name === "nginx" ? ["-e", "stderr", "-c", file] : ["-db", "-f", file];
   const daemon = Member.launchBare({ command: command!, dataDir: "", clientPort: 0, peerPort: 0 }, args);
   t.after(() => daemon.kill().then(() => directory.remove()));
