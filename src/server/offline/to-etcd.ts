@@ -6,11 +6,18 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { quotaBytesOf } from "../../apply/index.js";
-import { copyPrivately, EntryType, syncPath, writeChunks } from "../../platform/base/index.js";
+import { copyPrivately, EntryType, syncPath, writeChunks, type EntryBatch } from "../../platform/base/index.js";
 import { runToCompletion } from "../../storage/bolt/index.js";
 import { parseConfState, parseMember } from "../../state/membership/index.js";
 import { crc32c } from "../../platform/native/index.js";
-import { encodeRaftSnapshot, encodeSnapFile, type SnapshotMark } from "../../proto/index.js";
+import {
+  emptyConfState,
+  encodeRaftSnapshot,
+  encodeSnapFile,
+  RaftRequestFields,
+  RequestField,
+  type SnapshotMark,
+} from "../../proto/index.js";
 import { checkEnvironment, environmentFileProblem, PinnedReader } from "../../storage/backend/index.js";
 import { writeEtcdLog } from "../../storage/etcd-log/index.js";
 import { etcdQuotaFor, SnapshotFileWriter, type SnapshotState } from "../../storage/snap/index.js";
@@ -57,13 +64,14 @@ export async function stageForEtcd(
   });
   const mark = markOf(state);
   verifyWalMatchesBackend(from, log, { consistentIndex: mark.index, term: mark.term });
-  if (state.hasTenants && log.lastIndex > mark.index) throw new RestoreError(unappliedTenantEntries);
   log.snapshotMark(mark);
+  if (state.hasTenants ? log.lastIndex > mark.index : log.batches.some(hasTenantChange))
+    throw new RestoreError(unappliedTenantEntries);
   const isReplacing = state.members.some((row) => parseMember(row).replacedBy !== undefined);
   if (isReplacing || log.batches.some(({ types }) => types.includes(EntryType.ConfChangeV2)))
     throw new RestoreError(unfinishedReplacement);
   const hardState = hardStateOf(log);
-  writeSnapshotFile(snapDir, state);
+  if (mark.index > 0) writeSnapshotFile(snapDir, state);
   writeEtcdLog(walDir, { ...identity, mark, hardState, batches: log.batches });
   const clusterVersion = state.clusterVersion === null ? null : Buffer.from(state.clusterVersion).toString();
   const { lastIndex } = log;
@@ -85,6 +93,16 @@ function growthAfter(index: number, { batches }: ReplayedLog): number {
     for (let at = Math.max(index + 1, batch.firstIndex); at <= batch.lastIndex; at++)
       bytes += batch.endOf(at) - batch.startOf(at);
   return 2 * bytes;
+}
+
+function hasTenantChange(batch: EntryBatch): boolean {
+  const request = new RaftRequestFields();
+  return batch.types.some((type, i) => {
+    if (type !== EntryType.Normal) return false;
+    const data = batch.dataOf(batch.firstIndex + i);
+    request.read(data, 0, data.length);
+    return request.field === RequestField.TenantChange;
+  });
 }
 
 function requireQuota(neededBytes: number, quotaBytes: number): void {
@@ -122,10 +140,11 @@ function hardStateOf({ hardState, mark }: ReplayedLog): Converted["hardState"] {
   return { term, vote, commit: Math.max(commit, mark.index) };
 }
 
+/** Until its first commit, the database has no configuration. etcd then replays the WAL from its first entry. */
 const markOf = ({ index, term, confState }: SnapshotState): SnapshotMark => ({
   index,
   term,
-  confState: parseConfState(confState),
+  confState: index === 0 ? emptyConfState : parseConfState(confState),
 });
 
 /**

@@ -22,6 +22,7 @@ import {
   asMember,
   etcdctl,
   etcdutl,
+  laggingDatabase,
   ours,
   putKeys,
   readAndKill,
@@ -195,6 +196,21 @@ test("a conversion in place can be repeated, and rejects a running member and an
   await succeed(etcdutl, ...convert);
   assert.match((await succeed(etcdutl, ...convert)).stderr, /already has this format/);
   assert.equal(fileFormatOf(site.paths.dbPath), "bbolt");
+});
+
+test("a conversion to etcd rejects a member whose first tenant setting is only in its WAL", async (t) => {
+  const site = await Site.create(t);
+  await (await site.start(ours)).stop();
+  const member = await site.start(ours, ...laggingDatabase);
+  const endpoint = `--endpoints=127.0.0.1:${member.port}`;
+  await succeed(etcdctl, endpoint, "quota", "set", "key", "--keys=1");
+  // etcd would apply the second put.
+  await assert.rejects(putKeys(member, "key", 2), /quota/);
+  await member.kill();
+  const convert = ["convert", "--to", "etcd", ...site.flags];
+  assert.match(await etcdutlError(...convert), /tenant settings decide their outcome/);
+  await (await site.start(ours)).stop();
+  assert.match((await succeed(etcdutl, ...convert)).stderr, /no longer in force/);
 });
 
 const isRoot = process.getuid?.() === 0;

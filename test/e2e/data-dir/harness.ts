@@ -26,7 +26,7 @@ export const peerUrl = "http://127.0.0.1:7";
 /** Makes `snapshot restore` create the member that `Site.launch` starts. */
 export const asMember = [`--initial-cluster=default=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`];
 /** Keeps recent writes out of the database, so that they survive only if the WAL does. */
-const laggingDatabase = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"];
+export const laggingDatabase = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"];
 
 /** The state that must survive a change of server or format. */
 export interface Summary {

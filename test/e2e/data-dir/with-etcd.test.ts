@@ -19,6 +19,7 @@ import {
   asMember,
   etcdctl,
   etcdutl,
+  laggingDatabase,
   ours,
   putKeys,
   readAndKill,
@@ -208,3 +209,23 @@ testWith(etcdVersion, "a copy of its database starts a new cluster with --force-
   site.place(copy);
   assert.deepEqual(await site.read(ours, "--force-new-cluster"), summary);
 });
+
+for (const formats of [["etcd"], ["etcd", "etcd-ts", "etcd"]]) {
+  const name = `runs on a member that was killed before its first database commit, converted to ${formats.join(", ")}`;
+  testWith(etcdVersion, name, async (t, { etcd }) => {
+    const site = await Site.create(t);
+    const first = await site.start(ours, ...laggingDatabase);
+    await putKeys(first, "logged", 5);
+    const summary = await readAndKill(first);
+    for (const format of formats) {
+      const { stderr } = await succeed(etcdutl, "convert", "--to", format, ...site.flags);
+      assert.match(stderr, /"consistent-index":0,/);
+    }
+    const member = await site.start([etcd]);
+    assert.deepEqual(await summaryOf(member), summary);
+    await putKeys(member, "later", 1);
+    const later = await readAndKill(member);
+    assert.deepEqual(await site.read([etcd]), later);
+    assert.deepEqual(await site.read(ours), later);
+  });
+}
