@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { quotaBytesOf } from "../../apply/index.js";
 import { copyPrivately, EntryType, syncPath, writeChunks, type EntryBatch } from "../../platform/base/index.js";
 import { runToCompletion } from "../../storage/bolt/index.js";
-import { parseConfState, parseMember } from "../../state/membership/index.js";
+import { confChangesIn, parseConfState, parseMember } from "../../state/membership/index.js";
 import { crc32c } from "../../platform/native/index.js";
 import {
   emptyConfState,
@@ -70,6 +70,7 @@ export async function stageForEtcd(
   const isReplacing = state.members.some((row) => parseMember(row).replacedBy !== undefined);
   if (isReplacing || log.batches.some(({ types }) => types.includes(EntryType.ConfChangeV2)))
     throw new RestoreError(unfinishedReplacement);
+  if (hasConditionalChange(log)) throw new RestoreError(unappliedConditionalChange);
   const hardState = hardStateOf(log);
   if (mark.index > 0) writeSnapshotFile(snapDir, state);
   writeEtcdLog(walDir, { ...identity, mark, hardState, batches: log.batches });
@@ -105,6 +106,13 @@ function hasTenantChange(batch: EntryBatch): boolean {
   });
 }
 
+/** Returns whether a membership change in the log has a condition, which etcd ignores. */
+function hasConditionalChange({ batches, lastIndex }: ReplayedLog): boolean {
+  return [...confChangesIn(batches, lastIndex).values()].some(
+    ({ context }) => (context?.maxLearners ?? context?.replaces ?? context?.onlyIfLearner) !== undefined,
+  );
+}
+
 function requireQuota(neededBytes: number, quotaBytes: number): void {
   if (neededBytes <= quotaBytes) return;
   throw new RestoreError(
@@ -121,6 +129,10 @@ function requireQuota(neededBytes: number, quotaBytes: number): void {
 const unappliedTenantEntries =
   "the WAL has entries that the database has not applied, and tenant settings decide their outcome: start the member " +
   "and stop it with SIGTERM, or delete the settings first";
+
+const unappliedConditionalChange =
+  "the WAL has a membership change that the database has not applied, and etcd could decide it differently: start the " +
+  "member, wait until it is healthy, and stop it with SIGTERM";
 
 const quarantined =
   "this member is quarantined, because its data differs from its cluster's, which etcd would not notice. Decide which " +

@@ -17,7 +17,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { crc32, deflateRawSync, gzipSync } from "node:zlib";
 import { fileFormatOf } from "../../../src/storage/snap/index.js";
-import { Cluster, SmallDisk } from "../../support/index.js";
+import { callAt, Cluster, SmallDisk } from "../../support/index.js";
 import {
   asMember,
   etcdctl,
@@ -211,6 +211,19 @@ test("a conversion to etcd rejects a member whose first tenant setting is only i
   assert.match(await etcdutlError(...convert), /tenant settings decide their outcome/);
   await (await site.start(ours)).stop();
   assert.match((await succeed(etcdutl, ...convert)).stderr, /no longer in force/);
+});
+
+test("a conversion to etcd rejects a member whose addition of a learner is only in its WAL", async (t) => {
+  const site = await Site.create(t);
+  const member = await site.start(ours, "--max-learners=2", "--strict-reconfig-check=false", ...laggingDatabase);
+  // With its default limit, etcd would reject the second one.
+  for (const port of [8, 9])
+    await callAt(member.port, "Cluster/MemberAdd", { peerURLs: [`http://127.0.0.1:${port}`], isLearner: true });
+  await member.kill();
+  const convert = ["convert", "--to", "etcd", ...site.flags];
+  assert.match(await etcdutlError(...convert), /etcd could decide it differently/);
+  await (await site.start(ours)).stop();
+  await succeed(etcdutl, ...convert);
 });
 
 const isRoot = process.getuid?.() === 0;
