@@ -65,12 +65,7 @@ export async function stageForEtcd(
   const mark = markOf(state);
   verifyWalMatchesBackend(from, log, { consistentIndex: mark.index, term: mark.term });
   log.snapshotMark(mark);
-  if (state.hasTenants ? log.lastIndex > mark.index : log.batches.some(hasTenantChange))
-    throw new RestoreError(unappliedTenantEntries);
-  const isReplacing = state.members.some((row) => parseMember(row).replacedBy !== undefined);
-  if (isReplacing || log.batches.some(({ types }) => types.includes(EntryType.ConfChangeV2)))
-    throw new RestoreError(unfinishedReplacement);
-  if (hasConditionalChange(log)) throw new RestoreError(unappliedConditionalChange);
+  requireEtcdCanContinue(state, log);
   const hardState = hardStateOf(log);
   if (mark.index > 0) writeSnapshotFile(snapDir, state);
   writeEtcdLog(walDir, { ...identity, mark, hardState, batches: log.batches });
@@ -94,6 +89,16 @@ function growthAfter(index: number, { batches }: ReplayedLog): number {
     for (let at = Math.max(index + 1, batch.firstIndex); at <= batch.lastIndex; at++)
       bytes += batch.endOf(at) - batch.startOf(at);
   return 2 * bytes;
+}
+
+/** Throws RestoreError if etcd would treat the state, or the entries that follow it in `log`, differently. */
+function requireEtcdCanContinue(state: SnapshotState, log: ReplayedLog): void {
+  if (state.hasTenants ? log.lastIndex > state.index : log.batches.some(hasTenantChange))
+    throw new RestoreError(unappliedTenantEntries);
+  const isReplacing = state.members.some((row) => parseMember(row).replacedBy !== undefined);
+  if (isReplacing || log.batches.some(({ types }) => types.includes(EntryType.ConfChangeV2)))
+    throw new RestoreError(unfinishedReplacement);
+  if (hasConditionalChange(log)) throw new RestoreError(unappliedConditionalChange);
 }
 
 function hasTenantChange(batch: EntryBatch): boolean {

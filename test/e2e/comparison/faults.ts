@@ -13,7 +13,7 @@ const stalledSyncs = { all: /./, wal: /\/wal\//, snap: /\/snap\// };
 
 /**
  * etcd has no drain, so its members run undisturbed. Only HAProxy's health check fails, as for a drained member.
- * Otherwise HAProxy would send a third of etcd's calls to a member with a second fault, but half of ours.
+ * Otherwise HAProxy would send a third of etcd's calls to a member with a second fault, but half of etcd-ts's.
  */
 async function imitateDrain(deployment: Deployment, member: ClusterMember, durationMs: number): Promise<void> {
   const backend = deployment.members.indexOf(member);

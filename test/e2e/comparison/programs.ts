@@ -99,7 +99,8 @@ export async function startProxy(
   // Without redispatch, calls to a stopped member fail on either server, except that a JSON watch delays etcd's
   // shutdown until the checks have noticed it (docs/migrate.md).
   const rules = "option httpchk GET /readyz\n  option redispatch";
-  if (proxy === "haproxy") return startBalancer(owner, proxy, checked, rules, haproxySocketIn(directory));
+  const admin = `global\n  stats socket ${haproxySocketIn(directory)} level admin\n`;
+  if (proxy === "haproxy") return startBalancer(owner, proxy, checked, rules, admin);
   const endpoint = `127.0.0.1:${(await freePorts(1))[0]}`;
   const flags = [`--endpoints=${endpoints.join()}`, `--listen-addr=${endpoint}`, `--data-dir=${directory}/proxy`];
   const process = Member.launchBare(

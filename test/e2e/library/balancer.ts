@@ -32,19 +32,21 @@ listen etcd
 ${backends.map((backend, i) => `  server member${i} ${backend} proto h2\n`).join("")}`,
 };
 
-/** Returns the endpoint of a balancer that sends calls to the backends in turn, until the test ends. A backend may have options. */
+/**
+ * Returns the endpoint of a balancer that sends calls to the backends in turn, until the test ends. A backend may have
+ * options. The configuration file starts with `preamble`.
+ */
 export async function startBalancer(
   t: { after(cleanup: () => Promise<unknown>): void },
   name: BalancerName,
   backends: readonly string[],
   rules = "",
-  haproxyAdminSocket?: string,
+  preamble = "",
 ): Promise<string> {
   const [command, directory, [port = 0]] = await Promise.all([debianDaemon(name), temporaryDir(), freePorts(1)]);
   const file = join(directory.path, "config");
   const addresses = backends.map((backend) => backend.replace("http://", ""));
-  const admin = haproxyAdminSocket === undefined ? "" : `global\n  stats socket ${haproxyAdminSocket} level admin\n`;
-  await writeFile(file, admin + configs[name](port, addresses, rules, directory.path));
+  await writeFile(file, preamble + configs[name](port, addresses, rules, directory.path));
   const args = name === "nginx" ? ["-e", "stderr", "-c", file] : ["-db", "-f", file];
   const daemon = Member.launchBare({ command: command!, dataDir: "", clientPort: 0, peerPort: 0 }, args);
   t.after(() => daemon.kill().then(() => directory.remove()));
