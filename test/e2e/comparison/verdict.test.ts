@@ -194,6 +194,32 @@ test("a lost lock is allowed only if the client's only member was cut off for a 
     assert.equal(kindOf(compare({ lostLocks: 1 }, {}, { faults })), "undecided");
 });
 
+test("writes that an isolated leader accepted may fail only if a stalled WAL prevented etcd's election", () => {
+  const partition: ScheduledFault = { kind: "full partition", member: 0, startMs: 900, durationMs: 3000 };
+  const stall: ScheduledFault = { kind: "stall", files: "all", member: 1, startMs: 0, durationMs: 3000 };
+  const lost = { failedCalls: 2, errors: ["etcdserver: request timed out, possibly due to previous leader failure"] };
+  const verdict = (ours: Partial<Outcome>, faults: ScheduledFault[] = [stall, partition], members = [0]): string =>
+    kindOf(compare({ ...lost, ...ours }, {}, { faults, client: { library: "clientv3", members } }));
+  assert.equal(verdict({}), "passed");
+  for (const ours of [{ failedCalls: 3 }, { errors: [...lost.errors, "timed out"] }, { lostLocks: 1 }])
+    assert.equal(verdict(ours), "undecided");
+  assert.equal(verdict({}, [stall, partition], [1]), "undecided");
+  for (const faults of [
+    [partition],
+    [stall, { ...partition, member: 1 }],
+    [stall, { ...partition, startMs: 2000 }],
+    [{ ...stall, durationMs: 4000 }, partition],
+    [
+      { ...stall, startMs: 9000 },
+      { ...partition, durationMs: 12_000 },
+    ],
+    [{ ...stall, startMs: 2500, durationMs: 500 }, partition],
+    [{ ...stall, files: "snap" }, partition],
+    [{ ...stall, member: 0 }, partition],
+  ] satisfies ScheduledFault[][])
+    assert.equal(verdict({}, faults), "undecided");
+});
+
 test("a shutdown during another fault of a client's only member may cost as much as it costs etcd's gateway", () => {
   const shutdown: ScheduledFault = { kind: "restart", signal: "SIGTERM", member: 0, ...timing };
   const verdict = (ours: Partial<Outcome>, faults: ScheduledFault[], members = [0], failedCalls = 6): string => {

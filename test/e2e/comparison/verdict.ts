@@ -18,6 +18,8 @@ const allowance = { ms: 2000, factor: 1.25 };
 const runsMax = 3;
 
 const electionTimeoutMs = 1000;
+/** The longest time that a follower waits before it campaigns. */
+const electionMsMax = 2 * electionTimeoutMs;
 
 /** What one server's cluster did in one run. */
 export interface Result {
@@ -86,6 +88,21 @@ function isShutdownDuringFault({ schedule: { faults }, client: { members } }: Ca
   return hasShutdown && own.length > 1 && members.every((member) => member === 0);
 }
 
+/**
+ * Returns whether the client's leader is isolated, and a follower's WAL recovers from a stall too late for etcd to
+ * replace that leader. etcd then needs up to two more election timeouts.
+ */
+function isLeaderIsolatedDuringStall({ schedule: { faults, leader }, client }: Case): boolean {
+  const partition = faults.find(({ kind, member }) => kind === "full partition" && member === leader);
+  if (partition === undefined || !client.members.includes(leader)) return false;
+  return faults.some((fault) => {
+    if (fault.kind !== "stall" || fault.files === "snap" || fault.member === leader) return false;
+    const leftMs = partition.startMs + partition.durationMs - (fault.startMs + fault.durationMs);
+    const delaysElection = fault.durationMs > electionTimeoutMs && fault.startMs < partition.startMs + electionMsMax;
+    return delaysElection && leftMs > 0 && leftMs < electionMsMax;
+  });
+}
+
 /** The differences that docs/migrate.md documents. */
 const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean>> = {
   "a stale member ends a watch that the client does not resume": ({ client, measure, ours, etcd }) => {
@@ -103,6 +120,18 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     ["lostLeases", "lostLocks"].includes(found.measure) &&
     isCutOffForTtl(found) &&
     found.schedule.faults.some(({ kind, durationMs }) => kind === "stall" && durationMs > electionTimeoutMs),
+  // A leader accepts writes until it steps down, at most two election timeouts into a partition. They can still be
+  // committed only if no successor is elected before the partition ends. Every second call is a write.
+  "an isolated leader is replaced as soon as a disk stall ends": (found) => {
+    const { schedule, measure, ours, etcd } = found;
+    const acceptedWritesMax = electionTimeoutMs / callIntervalMs(schedule);
+    return (
+      measure === "failedCalls" &&
+      isLeaderIsolatedDuringStall(found) &&
+      ours.failedCalls <= etcd.failedCalls + acceptedWritesMax &&
+      ours.errors.every((error) => etcd.errors.includes(error) || error.includes("previous leader failure"))
+    );
+  },
   // On etcd, the gateway's watch keeps the other connections open, so they have two outages with service in between.
   // The gateway itself has a single one, as all clients have on etcd-ts, and is therefore the baseline.
   "a JSON watch does not delay a shutdown": (found, { outcomes }) => {
