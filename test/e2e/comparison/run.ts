@@ -45,12 +45,18 @@ interface Trial {
 
 /** Starts the clients' calls and the writes of the busy key, and returns a function that stops them. */
 function startLoad({ schedule, earlierRuns }: Trial, deployment: Deployment): () => void {
+  const callClients = (count: number): void => {
+    for (let i = 0; i < count; i++) deployment.callClients();
+  };
+  const hasIsolation = schedule.faults.some(({ kind }) => kind === "full partition");
   // A short partition fails one put on either server, if a balancer sends it to the isolated member. Balancers use the
   // members in turn, so without these pairs of calls the same server would be the unlucky one in every run.
-  if (schedule.faults.some(({ kind }) => kind === "full partition"))
-    for (let i = 0; i < 2 * (earlierRuns % deployment.members.length); i++) deployment.callClients();
+  if (hasIsolation) callClients(2 * (earlierRuns % deployment.members.length));
+  // Every 500 ms, clientv3 logs in and reopens a lease stream that has failed. With exactly one call in between, its
+  // balancer would choose the same member for that stream every time.
+  const callsAtOnce = hasIsolation ? 2 : 1;
   const timers = [
-    setInterval(() => deployment.callClients(), callIntervalMs(schedule)),
+    setInterval(() => callClients(callsAtOnce), callsAtOnce * callIntervalMs(schedule)),
     setInterval(() => void deployment.write("busy"), writeIntervalMs),
     setInterval(() => deployment.probeStores(), storeProbeIntervalMs),
   ];

@@ -146,6 +146,21 @@ test("outdated keys or permissions need no second run, unless their member was p
   }
 });
 
+test("a paused member may be more outdated than etcd's for as long as only etcd had no quorum", () => {
+  const faults = [{ ...pause, durationMs: 12_000 }];
+  const schedule: Schedule = { ...scheduleOf(1), faults, clients: [{ library: "clientv3", members: [2] }] };
+  const result = (revokedMs: number, outageMs: number) => ({
+    outcomes: [{ ...measure({}), outageMs }],
+    stores: [{ wrongResults: [], staleMs: 0, revokedMs, outagesMs: [0, 0, 0, 0] }],
+    failedMembers: 0,
+  });
+  const verdict = (revokedMs: number, oursOutageMs: number): string =>
+    kindOf(differencesOf(schedule, { ours: result(revokedMs, oursOutageMs), etcd: result(0, 8000) }));
+  assert.equal(verdict(5500, 1000), "passed");
+  assert.equal(verdict(5500, 8000), "undecided");
+  assert.equal(verdict(6001, 1000), "failed", "the pause does not explain it");
+});
+
 test("only streams that a client places at random are compared with those of another client", () => {
   const pinned = { watchDelayMs: 9000, failedCalls: 9 };
   const count = (client: ClientPlan): number => compare(pinned, {}, { client, pinned }).length;

@@ -64,11 +64,15 @@ const revocationLeadMs = 8000;
 export const revocationMs = ({ faults: [first] }: Schedule): number =>
   Math.max(first!.durationMs / 2, first!.durationMs - revocationLeadMs);
 
+/** Returns how long a cluster served none of its clients. */
+const totalOutageMs = ({ outcomes }: Result): number =>
+  outcomes.length === 0 ? 0 : Math.min(...outcomes.map(({ outageMs }) => outageMs));
+
 /** Returns how long the leader that a client depends on has lacked a quorum, going by the outages on etcd. */
-function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, { outcomes }: Result): number {
+function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, result: Result): number {
   const isLeaderIsolated = faults.some(({ kind, member }) => kind === "full partition" && member === leader);
   if (isLeaderIsolated && client.members.includes(leader)) return etcd.outageMs;
-  return Math.min(...outcomes.map(({ outageMs }) => outageMs));
+  return totalOutageMs(result);
 }
 
 /** Returns whether a fault keeps every renewal of a client from the cluster for a whole TTL, on either server. */
@@ -183,7 +187,8 @@ function limitOf(found: Case, etcd: number): number {
  * operation has several calls. Keys or permissions that are outdated by more than that count as wrong results,
  * unless a pause explains it: on either server, a read that has waited for the process races with its catch-up.
  */
-function storeDifferences(schedule: Schedule, member: number, ours: StoreOutcome, etcd: StoreOutcome): Difference[] {
+function storeDifferences(schedule: Schedule, member: number, run: Run): Difference[] {
+  const [ours, etcd] = [run.ours.stores[member]!, run.etcd.stores[member]!];
   const pause = schedule.faults.find((fault) => fault.kind === "pause" && fault.member === member);
   const pausedAfter = (ms: number): number =>
     pause === undefined ? 0 : Math.min(pause.durationMs, pause.startMs + pause.durationMs - ms);
@@ -195,9 +200,15 @@ function storeDifferences(schedule: Schedule, member: number, ours: StoreOutcome
     isDecisive,
     exception: undefined,
   });
+  // A paused member misses no changes while its cluster accepts none, so a longer outage is no advantage for etcd.
+  const extraOutageMs = Math.max(0, totalOutageMs(run.etcd) - totalOutageMs(run.ours));
+  const outdated = (name: "staleMs" | "revokedMs", pausedMs: number): Difference => {
+    const found = figure(name, ours[name] > pausedMs, (outcome) => outcome[name]);
+    return found.isDecisive ? found : { ...found, etcd: found.etcd + extraOutageMs };
+  };
   const durations = [
-    figure("staleMs", ours.staleMs > pausedAfter(0), ({ staleMs }) => staleMs),
-    figure("revokedMs", ours.revokedMs > pausedAfter(revocationMs(schedule)), ({ revokedMs }) => revokedMs),
+    outdated("staleMs", pausedAfter(0)),
+    outdated("revokedMs", pausedAfter(revocationMs(schedule))),
     ...storeOperations.map((name, i) => figure(`${name} outageMs`, false, ({ outagesMs }) => outagesMs[i]!)),
   ];
   const wrong = figure(`wrongResults (${ours.wrongResults[0]})`, true, ({ wrongResults }) => wrongResults.length);
@@ -220,7 +231,7 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
       return [{ subject: `${clientName(client)}: ${measure}`, measure, ours, etcd, isDecisive, exception }];
     }),
   );
-  differences.push(...run.ours.stores.flatMap((store, i) => storeDifferences(schedule, i, store, run.etcd.stores[i]!)));
+  differences.push(...run.ours.stores.flatMap((_, i) => storeDifferences(schedule, i, run)));
   const [ours, etcd] = [run.ours.failedMembers, run.etcd.failedMembers];
   if (ours > etcd)
     differences.push({
