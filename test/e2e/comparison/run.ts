@@ -8,7 +8,15 @@ import { runFault } from "./faults.js";
 import { leaseTtlMs } from "./outcome.js";
 import type { Programs } from "./programs.js";
 import type { Schedule } from "./schedule.js";
-import { callIntervalMs, hasWrongResult, isDrainOnly, revocationMs, type Result, type Run } from "./verdict.js";
+import {
+  callIntervalMs,
+  hasIsolation,
+  hasWrongResult,
+  isDrainOnly,
+  revocationMs,
+  type Result,
+  type Run,
+} from "./verdict.js";
 
 /** Longer than the interval of the client library's progress requests, so that its timer's phase does not matter. */
 const warmUpMs = 6500;
@@ -37,26 +45,20 @@ async function onEach<T>(all: readonly Deployment[], phase: (each: Deployment) =
 interface Trial {
   readonly schedule: Schedule;
   readonly programs: Programs;
-  /** Number of runs of the schedule so far. */
-  readonly earlierRuns: number;
   /** Receives the members' log output. */
   readonly logDirectory: string | undefined;
 }
 
 /** Starts the clients' calls and the writes of the busy key, and returns a function that stops them. */
-function startLoad({ schedule, earlierRuns }: Trial, deployment: Deployment): () => void {
-  const callClients = (count: number): void => {
-    for (let i = 0; i < count; i++) deployment.callClients();
-  };
-  const hasIsolation = schedule.faults.some(({ kind }) => kind === "full partition");
-  // A short partition fails one put on either server, if a balancer sends it to the isolated member. Balancers use the
-  // members in turn, so without these pairs of calls the same server would be the unlucky one in every run.
-  if (hasIsolation) callClients(2 * (earlierRuns % deployment.members.length));
+function startLoad(schedule: Schedule, deployment: Deployment): () => void {
   // Every 500 ms, clientv3 logs in and reopens a lease stream that has failed. With exactly one call in between, its
   // balancer would choose the same member for that stream every time.
-  const callsAtOnce = hasIsolation ? 2 : 1;
+  const callsAtOnce = hasIsolation(schedule) ? 2 : 1;
+  const callClients = (): void => {
+    for (let i = 0; i < callsAtOnce; i++) deployment.callClients();
+  };
   const timers = [
-    setInterval(() => callClients(callsAtOnce), callsAtOnce * callIntervalMs(schedule)),
+    setInterval(callClients, callsAtOnce * callIntervalMs(schedule)),
     setInterval(() => void deployment.write("busy"), writeIntervalMs),
     setInterval(() => deployment.probeStores(), storeProbeIntervalMs),
   ];
@@ -87,13 +89,13 @@ async function measure(schedule: Schedule, deployment: Deployment, stopLoad: () 
 }
 
 /** Runs the faults under load. If the start was disturbed, it injects none and returns the reasons. */
-async function runLoad(trial: Trial, all: readonly Deployment[]): Promise<Result[] | string> {
-  const stops = new Map(all.map((each) => [each, startLoad(trial, each)]));
+async function runLoad(schedule: Schedule, all: readonly Deployment[]): Promise<Result[] | string> {
+  const stops = new Map(all.map((each) => [each, startLoad(schedule, each)]));
   try {
     await delay(warmUpMs);
     const problems = (await onEach(all, (each) => each.begin())).flat();
     if (problems.length > 0) return problems.join("; ");
-    return await onEach(all, (each) => measure(trial.schedule, each, stops.get(each)!));
+    return await onEach(all, (each) => measure(schedule, each, stops.get(each)!));
   } finally {
     for (const stop of stops.values()) stop();
   }
@@ -108,7 +110,7 @@ async function runTogether(servers: readonly (keyof Run)[], trial: Trial): Promi
     await onEach(all, (each) => each.startMembers());
     // An adapter exits if one of its first calls times out.
     const started = await onEach(all, (each) => each.startClients(adapters)).catch((error: Error) => error.message);
-    return typeof started === "string" ? started : await runLoad(trial, all);
+    return typeof started === "string" ? started : await runLoad(schedule, all);
   } finally {
     await onEach(all, (each) => each.stop());
     if (logDirectory !== undefined) {

@@ -93,6 +93,19 @@ test("durations and failed calls have an allowance, except that no call may fail
   }
 });
 
+test("a client with several endpoints may get its share of the calls that an isolated member fails on etcd too", () => {
+  const given: Comparison = {
+    client: { library: "etcd3", members: [0, 1, 2] },
+    faults: [{ ...pause, kind: "full partition" }],
+    pinned: { failedCalls: 2 },
+  };
+  const count = (failedCalls: number, changes: Comparison = {}): number =>
+    compare({ failedCalls }, {}, { ...given, ...changes }).length;
+  assert.deepEqual([count(1), count(2)], [0, 1]);
+  for (const changes of [{ pinned: {} }, { faults: [pause] }, { client: { library: "etcd3", members: [0] } }] as const)
+    assert.equal(count(1, changes), 1);
+});
+
 const worse = (...outcomes: Parameters<typeof compare>): string[] => compare(...outcomes).map((each) => each.measure);
 
 test("a client may notice the loss of a lease that etcd has also revoked, but not give up a valid one", () => {

@@ -7,7 +7,7 @@ import { storeOperations, type StoreOutcome } from "./store-probe.js";
  * The timing allowance. Two runs of the same server differ by up to one election, which takes 1 to 2 s at random, and
  * by the clients' reconnection backoff, which grows with the outage and has a jitter of 20%. A duration may therefore
  * exceed etcd's by 2 s plus a quarter, and the failed calls by those that are sent in 2 s plus a quarter. No call may
- * fail if none failed on etcd, and the other counts have no allowance.
+ * fail if none failed on etcd, apart from `unluckyCallsMax`, and the other counts have no allowance.
  */
 const allowance = { ms: 2000, factor: 1.25 };
 
@@ -53,6 +53,8 @@ interface Case {
 }
 
 export const isDrainOnly = ({ faults }: Schedule): boolean => faults.every(({ kind }) => kind === "drain");
+
+export const hasIsolation = ({ faults }: Schedule): boolean => faults.some(({ kind }) => kind === "full partition");
 
 /** Returns the time between a client's calls. A drain must not fail any, so it is tested with more. */
 export const callIntervalMs = (schedule: Schedule): number => (isDrainOnly(schedule) ? 250 : 500);
@@ -157,19 +159,35 @@ export const hasWrongResult = ({ outcomes, stores }: Result): boolean =>
   stores.some(({ wrongResults }) => wrongResults.length > 0) ||
   outcomes.some((outcome) => safetyMeasures.some((measure) => outcome[measure] > 0));
 
+const isDirect = ({ library, proxy }: ClientPlan): boolean => library === "clientv3" && proxy === undefined;
+
+/** Returns a figure of each clientv3 that uses a single member. */
+const pinnedFigures = ({ schedule: { clients }, measure }: Case, { outcomes }: Result): number[] =>
+  outcomes.filter((_, i) => isDirect(clients[i]!) && clients[i]!.members.length === 1).map((each) => each[measure]);
+
 /**
  * Returns etcd's figure for a client. Most clients with several endpoints pick a member for each stream at random, and
  * may be lucky on etcd only. Their streams are compared with the worst that a clientv3 on one member has experienced.
  */
-function baseline({ schedule, client, measure, etcd }: Case, { outcomes }: Result): number {
-  const isDirect = ({ library, proxy }: ClientPlan): boolean => library === "clientv3" && proxy === undefined;
+function baseline(found: Case, result: Result): number {
+  const { client, measure, etcd } = found;
   if (client.members.length === 1 || isDirect(client) || !streamMeasures.includes(measure)) return etcd[measure];
-  const pinned = outcomes.filter((_, i) => isDirect(schedule.clients[i]!) && schedule.clients[i]!.members.length === 1);
-  return Math.max(etcd[measure], ...pinned.map((outcome) => outcome[measure]));
+  return Math.max(etcd[measure], ...pinnedFigures(found, result));
 }
 
-function limitOf(found: Case, etcd: number): number {
+/**
+ * Returns how many calls may fail for a client that had no failure on etcd. No balancer can avoid a member that has just
+ * been isolated, so a client with several endpoints may get its share of the calls that fail on etcd's members.
+ */
+function unluckyCallsMax(found: Case, result: Result): number {
+  const memberCount = found.client.members.length;
+  if (memberCount === 1 || !hasIsolation(found.schedule)) return 0;
+  return Math.ceil(pinnedFigures(found, result).reduce((sum, each) => sum + each, 0) / memberCount);
+}
+
+function limitOf(found: Case, result: Result): number {
   const { schedule, client, measure } = found;
+  const etcd = baseline(found, result);
   if (safetyMeasures.includes(measure)) return 0;
   if (measure.endsWith("Ms")) return allowance.factor * etcd + allowance.ms;
   // A watch that ends with an error is better than one that stops without the client knowing.
@@ -179,7 +197,9 @@ function limitOf(found: Case, etcd: number): number {
   if (measure === "lostLeases" && ["python", "gateway"].includes(client.library))
     return Math.max(etcd, Math.min(found.ours.lostLocks, found.etcd.lostLocks));
   if (measure !== "failedCalls") return etcd;
-  return etcd === 0 ? 0 : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
+  return etcd === 0
+    ? unluckyCallsMax(found, result)
+    : allowance.factor * etcd + allowance.ms / callIntervalMs(schedule);
 }
 
 /**
@@ -224,7 +244,7 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
     measures.flatMap((measure): Difference[] => {
       const found = { schedule, client, measure, ours: run.ours.outcomes[i]!, etcd: run.etcd.outcomes[i]! };
       const [ours, etcd] = [found.ours[measure], baseline(found, run.etcd)];
-      if (ours <= limitOf(found, etcd)) return [];
+      if (ours <= limitOf(found, run.etcd)) return [];
       const isCausedByDrain = measure === "failedCalls" && isDrainOnly(schedule);
       const isDecisive = safetyMeasures.includes(measure) || isCausedByDrain;
       const exception = exceptionNames.find((name) => exceptions[name]!(found, run.etcd));
