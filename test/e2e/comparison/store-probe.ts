@@ -31,6 +31,8 @@ export interface StoreOutcome {
   readonly staleMs: number;
   /** The longest time after the revocation at which the guest could still read. */
   readonly revokedMs: number;
+  /** When the revocation was acknowledged, from the start of the period. 0 if there was none. */
+  readonly revokedAtMs: number;
   /** In the order of `storeOperations`. */
   readonly outagesMs: readonly number[];
 }
@@ -98,6 +100,7 @@ export class StoreProbe {
       ],
       staleMs: Math.round(Math.max(0, ...this.#reads.root.map(ageMs))),
       revokedMs: Math.round(Math.max(0, ...this.#reads.guest.map(({ sentMs }) => sentMs - revokedAtMs))),
+      revokedAtMs: revocation === undefined ? 0 : Math.round(revocation.atMs - startMs),
       outagesMs: storeOperations.map((name) =>
         outageMs(
           attempts.filter(({ method }) => method === name),

@@ -102,6 +102,8 @@ test("a client with several endpoints may get its share of the calls that an iso
   const count = (failedCalls: number, changes: Comparison = {}): number =>
     compare({ failedCalls }, {}, { ...given, ...changes }).length;
   assert.deepEqual([count(1), count(2)], [0, 1]);
+  const long = { pinned: { failedCalls: 30 } };
+  assert.deepEqual([count(2, long), count(3, long)], [0, 1]);
   for (const changes of [{ pinned: {} }, { faults: [pause] }, { client: { library: "etcd3", members: [0] } }] as const)
     assert.equal(count(1, changes), 1);
 });
@@ -146,7 +148,7 @@ test("outdated keys or permissions need no second run, unless their member was p
   for (const [name, explainedMs] of Object.entries({ staleMs: 12_000, revokedMs: 6000 })) {
     const result = (ms: number) => ({
       outcomes: [],
-      stores: [{ wrongResults: [], staleMs: 0, revokedMs: 0, outagesMs: [0, 0, 0, 0], [name]: ms }],
+      stores: [{ wrongResults: [], staleMs: 0, revokedMs: 0, revokedAtMs: 0, outagesMs: [0, 0, 0, 0], [name]: ms }],
       failedMembers: 0,
     });
     const outdated = (ms: number, fault: ScheduledFault): Difference[] =>
@@ -159,19 +161,18 @@ test("outdated keys or permissions need no second run, unless their member was p
   }
 });
 
-test("a paused member may be more outdated than etcd's for as long as only etcd had no quorum", () => {
-  const faults = [{ ...pause, durationMs: 12_000 }];
-  const schedule: Schedule = { ...scheduleOf(1), faults, clients: [{ library: "clientv3", members: [2] }] };
-  const result = (revokedMs: number, outageMs: number) => ({
-    outcomes: [{ ...measure({}), outageMs }],
-    stores: [{ wrongResults: [], staleMs: 0, revokedMs, outagesMs: [0, 0, 0, 0] }],
+test("a paused member may miss a revocation for as much longer as etcd took to acknowledge it", () => {
+  const schedule: Schedule = { ...scheduleOf(1), faults: [{ ...pause, durationMs: 12_000 }], clients: [] };
+  const result = (revokedMs: number, revokedAtMs: number) => ({
+    outcomes: [],
+    stores: [{ wrongResults: [], staleMs: 0, revokedMs, revokedAtMs, outagesMs: [0, 0, 0, 0] }],
     failedMembers: 0,
   });
-  const verdict = (revokedMs: number, oursOutageMs: number): string =>
-    kindOf(differencesOf(schedule, { ours: result(revokedMs, oursOutageMs), etcd: result(0, 8000) }));
-  assert.equal(verdict(5500, 1000), "passed");
-  assert.equal(verdict(5500, 8000), "undecided");
-  assert.equal(verdict(6001, 1000), "failed", "the pause does not explain it");
+  const verdict = (revokedMs: number, onEtcdAtMs: number): string =>
+    kindOf(differencesOf(schedule, { ours: result(revokedMs, 6000), etcd: result(0, onEtcdAtMs) }));
+  assert.equal(verdict(5500, 6500), "passed");
+  assert.equal(verdict(5500, 6499), "undecided");
+  assert.equal(verdict(6001, 13_000), "failed", "the pause does not explain it");
 });
 
 test("only streams that a client places at random are compared with those of another client", () => {

@@ -62,19 +62,18 @@ export const callIntervalMs = (schedule: Schedule): number => (isDrainOnly(sched
 /** Time before the end of a long fault at which a role is revoked. By then, the fault has had its full effect. */
 const revocationLeadMs = 8000;
 
+/** Returns how many of a client's writes an isolated leader can accept before it steps down. Every second call is one. */
+const acceptedWritesMax = (schedule: Schedule): number => electionMsMax / (2 * callIntervalMs(schedule));
+
 /** Returns the time, from the start of the first fault, at which the guest's role is revoked. */
 export const revocationMs = ({ faults: [first] }: Schedule): number =>
   Math.max(first!.durationMs / 2, first!.durationMs - revocationLeadMs);
 
-/** Returns how long a cluster served none of its clients. */
-const totalOutageMs = ({ outcomes }: Result): number =>
-  outcomes.length === 0 ? 0 : Math.min(...outcomes.map(({ outageMs }) => outageMs));
-
 /** Returns how long the leader that a client depends on has lacked a quorum, going by the outages on etcd. */
-function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, result: Result): number {
+function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, { outcomes }: Result): number {
   const isLeaderIsolated = faults.some(({ kind, member }) => kind === "full partition" && member === leader);
   if (isLeaderIsolated && client.members.includes(leader)) return etcd.outageMs;
-  return totalOutageMs(result);
+  return Math.min(...outcomes.map(({ outageMs }) => outageMs));
 }
 
 /** Returns whether a fault keeps every renewal of a client from the cluster for a whole TTL, on either server. */
@@ -126,15 +125,13 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     ["lostLeases", "lostLocks"].includes(found.measure) &&
     isCutOffForTtl(found) &&
     found.schedule.faults.some(({ kind, durationMs }) => kind === "stall" && durationMs > electionTimeoutMs),
-  // A leader accepts writes until it steps down, at most two election timeouts into a partition. They can still be
-  // committed only if no successor is elected before the partition ends. Every second call is a write.
+  // The writes that an isolated leader has accepted can be committed only if it has no successor when it rejoins.
   "an isolated leader is replaced as soon as a disk stall ends": (found) => {
     const { schedule, measure, ours, etcd } = found;
-    const acceptedWritesMax = electionTimeoutMs / callIntervalMs(schedule);
     return (
       measure === "failedCalls" &&
       isLeaderIsolatedDuringStall(found) &&
-      ours.failedCalls <= etcd.failedCalls + acceptedWritesMax &&
+      ours.failedCalls <= etcd.failedCalls + acceptedWritesMax(schedule) &&
       ours.errors.every((error) => etcd.errors.includes(error) || error.includes("previous leader failure"))
     );
   },
@@ -177,12 +174,13 @@ function baseline(found: Case, result: Result): number {
 
 /**
  * Returns how many calls may fail for a client that had no failure on etcd. No balancer can avoid a member that has just
- * been isolated, so a client with several endpoints may get its share of the calls that fail on etcd's members.
+ * been isolated, so a client with several endpoints may get its share of the first calls that fail on etcd's members.
  */
 function unluckyCallsMax(found: Case, result: Result): number {
   const memberCount = found.client.members.length;
   if (memberCount === 1 || !hasIsolation(found.schedule)) return 0;
-  return Math.ceil(pinnedFigures(found, result).reduce((sum, each) => sum + each, 0) / memberCount);
+  const share = pinnedFigures(found, result).reduce((sum, each) => sum + each, 0) / memberCount;
+  return Math.min(Math.ceil(share), acceptedWritesMax(found.schedule));
 }
 
 function limitOf(found: Case, result: Result): number {
@@ -207,8 +205,7 @@ function limitOf(found: Case, result: Result): number {
  * operation has several calls. Keys or permissions that are outdated by more than that count as wrong results,
  * unless a pause explains it: on either server, a read that has waited for the process races with its catch-up.
  */
-function storeDifferences(schedule: Schedule, member: number, run: Run): Difference[] {
-  const [ours, etcd] = [run.ours.stores[member]!, run.etcd.stores[member]!];
+function storeDifferences(schedule: Schedule, member: number, ours: StoreOutcome, etcd: StoreOutcome): Difference[] {
   const pause = schedule.faults.find((fault) => fault.kind === "pause" && fault.member === member);
   const pausedAfter = (ms: number): number =>
     pause === undefined ? 0 : Math.min(pause.durationMs, pause.startMs + pause.durationMs - ms);
@@ -220,22 +217,18 @@ function storeDifferences(schedule: Schedule, member: number, run: Run): Differe
     isDecisive,
     exception: undefined,
   });
-  // A paused member misses no changes while its cluster accepts none, so a longer outage is no advantage for etcd.
-  const extraOutageMs = Math.max(0, totalOutageMs(run.etcd) - totalOutageMs(run.ours));
-  const outdated = (name: "staleMs" | "revokedMs", pausedMs: number): Difference => {
-    const found = figure(name, ours[name] > pausedMs, (outcome) => outcome[name]);
-    return found.isDecisive ? found : { ...found, etcd: found.etcd + extraOutageMs };
-  };
+  const revoked = figure("revokedMs", ours.revokedMs > pausedAfter(revocationMs(schedule)), (each) => each.revokedMs);
+  // If etcd had no quorum for the revocation, its paused member had that much less time in which to miss it.
+  const headStartMs = revoked.isDecisive ? 0 : Math.max(0, etcd.revokedAtMs - ours.revokedAtMs);
   const durations = [
-    outdated("staleMs", pausedAfter(0)),
-    outdated("revokedMs", pausedAfter(revocationMs(schedule))),
+    figure("staleMs", ours.staleMs > pausedAfter(0), ({ staleMs }) => staleMs),
+    revoked,
     ...storeOperations.map((name, i) => figure(`${name} outageMs`, false, ({ outagesMs }) => outagesMs[i]!)),
   ];
+  const limitMs = (each: Difference): number =>
+    allowance.factor * each.etcd + callTimeoutMs + (each === revoked ? headStartMs : 0);
   const wrong = figure(`wrongResults (${ours.wrongResults[0]})`, true, ({ wrongResults }) => wrongResults.length);
-  return [
-    ...(wrong.ours > 0 ? [wrong] : []),
-    ...durations.filter((each) => each.ours > allowance.factor * each.etcd + callTimeoutMs),
-  ];
+  return [...(wrong.ours > 0 ? [wrong] : []), ...durations.filter((each) => each.ours > limitMs(each))];
 }
 
 /** Returns the figures of a run in which etcd-ts exceeds the allowance. */
@@ -251,7 +244,7 @@ export function differencesOf(schedule: Schedule, run: Run): Difference[] {
       return [{ subject: `${clientName(client)}: ${measure}`, measure, ours, etcd, isDecisive, exception }];
     }),
   );
-  differences.push(...run.ours.stores.flatMap((_, i) => storeDifferences(schedule, i, run)));
+  differences.push(...run.ours.stores.flatMap((store, i) => storeDifferences(schedule, i, store, run.etcd.stores[i]!)));
   const [ours, etcd] = [run.ours.failedMembers, run.etcd.failedMembers];
   if (ours > etcd)
     differences.push({
