@@ -142,9 +142,11 @@ async function fillSlowDisk(cluster: Cluster): Promise<void> {
   const [member] = cluster.members as [ClusterMember];
   const client = new GrpcClient(member.clientPort);
   const key = (i: number): string => `large/${1000 + i}`;
-  let count = 0;
-  while (Number((await member.status())["dbSize"]) < 0.955 * quotaBytes) {
-    const put = encodePutRequest({ key: Buffer.from(key(count++)), value: Buffer.alloc(1_400_000, "x") });
+  const value = Buffer.alloc(1_400_000, "x");
+  // The reported size lags behind the writes, so filling by it could exceed the quota.
+  const count = Math.ceil((0.955 * quotaBytes) / value.length);
+  for (let i = 0; i < count; i++) {
+    const put = encodePutRequest({ key: Buffer.from(key(i)), value });
     assert.equal((await client.unary("/etcdserverpb.KV/Put", put)).status, 0);
   }
   client.close();
@@ -153,6 +155,8 @@ async function fillSlowDisk(cluster: Cluster): Promise<void> {
   await member.call("KV/Compact", { revision: (header as JsonObject)["revision"]!, physical: true });
   await member.member!.stop();
   await member.launch(underStrace(ours, "-e", "inject=fdatasync:delay_enter=1200000"), "").ready();
+  // Without accepted writes, the member would have no slow syncs to report.
+  await member.call("KV/Put", { key: base64("load") });
   load(cluster, member.clientPort, 1, {});
 }
 
