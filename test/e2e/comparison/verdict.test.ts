@@ -249,6 +249,20 @@ test("writes that an isolated leader accepted may fail only if a stalled WAL pre
     assert.equal(verdict({}, faults), "undecided");
 });
 
+test("nginx may lose the one call that it sends to a member whose disk has just filled", () => {
+  const given: Comparison = {
+    client: { library: "clientv3", proxy: "nginx", members: [0, 1, 2] },
+    faults: [{ kind: "full disk", freeMebibytes: 0, member: 0, ...timing }],
+  };
+  const verdict = (ours: Partial<Outcome>, changes: Comparison = {}): string =>
+    kindOf(compare({ failedCalls: 1, errors: ["502 (Bad Gateway)"], ...ours }, {}, { ...given, ...changes }));
+  assert.equal(verdict({}), "passed");
+  for (const ours of [{ failedCalls: 2 }, { errors: ["timed out"] }, { lostLocks: 1 }])
+    assert.equal(verdict(ours), "undecided");
+  assert.equal(verdict({}, { faults: [pause] }), "undecided");
+  assert.equal(verdict({}, { client: { library: "clientv3", members: [0, 1, 2] } }), "undecided");
+});
+
 test("a shutdown during another fault of a client's only member may cost as much as it costs etcd's gateway", () => {
   const shutdown: ScheduledFault = { kind: "restart", signal: "SIGTERM", member: 0, ...timing };
   const verdict = (ours: Partial<Outcome>, faults: ScheduledFault[], members = [0], failedCalls = 6): string => {

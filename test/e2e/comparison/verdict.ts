@@ -135,6 +135,19 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
       ours.errors.every((error) => etcd.errors.includes(error) || error.includes("previous leader failure"))
     );
   },
+  // The check takes less than a second, in which nginx sends the member at most one of a client's calls.
+  "a member with a full disk checks the cluster before it closes its ports": ({
+    schedule,
+    client,
+    measure,
+    ours,
+    etcd,
+  }) =>
+    measure === "failedCalls" &&
+    client.proxy === "nginx" &&
+    schedule.faults.some(({ kind }) => kind === "full disk" || kind === "low disk") &&
+    ours.failedCalls <= etcd.failedCalls + 1 &&
+    ours.errors.some((error) => error.includes("502 (Bad Gateway)")),
   // On etcd, the gateway's watch keeps the other connections open, so they have two outages with service in between.
   // The gateway itself has a single one, as all clients have on etcd-ts, and is therefore the baseline.
   "a JSON watch does not delay a shutdown": (found, { outcomes }) => {
