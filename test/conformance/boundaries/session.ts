@@ -96,6 +96,8 @@ export class Session {
   async setAuth(isEnabled: boolean): Promise<void> {
     // The token is sent in both cases, because a case may have just changed the setting.
     this.#hasAuth = true;
+    // A member ignores tokens until it has applied AuthEnable, which the case may have sent through another member.
+    await this.#call("Cluster/MemberList", { linearizable: true });
     await this.#mustCall(isEnabled ? "Auth/AuthEnable" : "Auth/AuthDisable", {});
     await this.#readAuthRevision();
     this.#hasAuth = isEnabled;
