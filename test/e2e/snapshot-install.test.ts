@@ -20,6 +20,7 @@ import {
   GrpcStream,
   Member,
   optionsWithFixedIds,
+  ourBinaries,
   ourCommand,
   rpcTypes,
   temporaryDir,
@@ -28,6 +29,7 @@ import {
   type TemporaryDir,
 } from "../support/index.js";
 import type { HardState, SnapshotMark } from "../../src/proto/index.js";
+import { runProgram } from "./pair.js";
 
 let dir: TemporaryDir;
 const running = new Set<Member>();
@@ -155,7 +157,8 @@ test("an interrupted installation is repeated at every start until it completes"
   await callAt(target.port, "KV/Put", { key: base64("old"), value: base64("x") });
   await target.stop();
 
-  const snapDir = join(dir.path, "target", "member", "snap");
+  const dataDir = join(dir.path, "target");
+  const snapDir = join(dataDir, "member", "snap");
   mkdirSync(snapDir, { recursive: true });
   const stagedFile = join(dir.path, "loose.db");
   writeFileSync(stagedFile, bytes);
@@ -166,6 +169,12 @@ test("an interrupted installation is repeated at every start until it completes"
   await rejected.waitForLog("do not belong together");
   assert.equal((await rejected.exited).code, 1);
   renameSync(stagedFile, snapshotPath(snapDir, mark.index));
+  for (const command of [["check"], ["convert", "--to=etcd"]]) {
+    const { code, stdout, stderr } = await runProgram(ourBinaries.etcdutl, [...command, `--data-dir=${dataDir}`]);
+    assert.equal(code, 1);
+    assert.match(stderr, /stopped while it was installing the snapshot/);
+    assert.doesNotMatch(stdout, /damaged/);
+  }
   for (let n = 0; n < 2; n++) {
     const killed = await launch("target");
     await killed.waitForLog("repeating an interrupted snapshot installation");

@@ -2,16 +2,14 @@
  * Recognizes a WAL that cannot be replayed onto its database, as in a copy that was taken while the member ran.
  * --force-new-cluster then starts from the database alone. Thread: main, before the member runs.
  */
-import { existsSync } from "node:fs";
 import type { Logger } from "../../platform/base/index.js";
 import { readLmdbPosition } from "../../platform/native/index.js";
 import { EtcdLogError } from "../../storage/etcd-log/index.js";
-import { snapshotPath } from "../../storage/snap/index.js";
 import { WalCorruptError } from "../../storage/wal/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 import { classifyDataDir } from "../disk/directory-state.js";
-import { verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
+import { UnfinishedInstallError, verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { WalGapError } from "./from-etcd.js";
 import { readMemberLog } from "./stopped-member.js";
 
@@ -44,12 +42,11 @@ export async function findUnusableWal(held: HeldDataDir, logger: Logger): Promis
   const { log, cut } = read;
   if (cut !== null) logger.warn("truncated an unacknowledged torn write at the end of the WAL", { ...cut });
   const { index, term } = position;
-  // The start installs this snapshot.
-  if (index < log.mark.index && existsSync(snapshotPath(paths.snapDir, log.mark.index))) return null;
   try {
     verifyWalMatchesBackend(held, log, { consistentIndex: index, term });
     return null;
   } catch (error) {
+    if (error instanceof UnfinishedInstallError) return null;
     if (!(error instanceof DataDirError)) throw error;
     const reason = `the database is at entry ${index}, and does not fit the WAL's entries ${log.mark.index + 1} to ${log.lastIndex}`;
     return { reason, isBehind: log.lastIndex <= index };

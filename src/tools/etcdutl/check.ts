@@ -11,6 +11,7 @@ import {
   lockStoppedMember,
   readMemberLog,
   checkDataDirComplete,
+  UnfinishedInstallError,
   type DataDirs,
   type MemberPaths,
 } from "../../server/index.js";
@@ -39,6 +40,8 @@ class Report {
       this.#printLine(name, "ok", line);
       return found;
     } catch (error) {
+      // The data is not corrupt, but cannot be checked yet.
+      if (error instanceof UnfinishedInstallError) throw error;
       const failure = toCommandError(error);
       if (!(failure instanceof CommandError)) throw failure;
       this.#failureCount++;
