@@ -250,16 +250,18 @@ test("writes that an isolated leader accepted may fail only if a stalled WAL pre
 });
 
 test("nginx may lose the one call that it sends to a member whose disk has just filled", () => {
+  const fullDisk: ScheduledFault = { kind: "full disk", freeMebibytes: 0, member: 0, ...timing };
+  const burst: ScheduledFault = { kind: "burst", member: 0, ...timing };
   const given: Comparison = {
     client: { library: "clientv3", proxy: "nginx", members: [0, 1, 2] },
-    faults: [{ kind: "full disk", freeMebibytes: 0, member: 0, ...timing }],
+    faults: [fullDisk, burst],
   };
   const verdict = (ours: Partial<Outcome>, changes: Comparison = {}): string =>
     kindOf(compare({ failedCalls: 1, errors: ["502 (Bad Gateway)"], ...ours }, {}, { ...given, ...changes }));
   assert.equal(verdict({}), "passed");
   for (const ours of [{ failedCalls: 2 }, { errors: ["timed out"] }, { lostLocks: 1 }])
     assert.equal(verdict(ours), "undecided");
-  assert.equal(verdict({}, { faults: [pause] }), "undecided");
+  for (const faults of [[fullDisk], [pause, burst]]) assert.equal(verdict({}, { faults }), "undecided");
   assert.equal(verdict({}, { client: { library: "clientv3", members: [0, 1, 2] } }), "undecided");
 });
 

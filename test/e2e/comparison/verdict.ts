@@ -135,7 +135,8 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
       ours.errors.every((error) => etcd.errors.includes(error) || error.includes("previous leader failure"))
     );
   },
-  // The check takes less than a second, in which nginx sends the member at most one of a client's calls.
+  // The check takes less than a second, in which nginx sends the member at most one of a client's calls. Only large
+  // writes exhaust the member's reserve.
   "a member with a full disk checks the cluster before it closes its ports": ({
     schedule,
     client,
@@ -146,6 +147,7 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     measure === "failedCalls" &&
     client.proxy === "nginx" &&
     schedule.faults.some(({ kind }) => kind === "full disk" || kind === "low disk") &&
+    schedule.faults.some(({ kind }) => kind === "burst") &&
     ours.failedCalls <= etcd.failedCalls + 1 &&
     ours.errors.some((error) => error.includes("502 (Bad Gateway)")),
   // On etcd, the gateway's watch keeps the other connections open, so they have two outages with service in between.
