@@ -31,7 +31,7 @@ export { restoreMember, type SnapshotSource } from "./recovery/restore.js";
 export { lockStoppedMember, readMemberLog } from "./offline/stopped-member.js";
 export { salvageSnapshot } from "./recovery/salvage.js";
 export { boltCopyOf } from "./offline/to-etcd.js";
-export { UnfinishedInstallError, verifyWalMatchesBackend } from "./recovery/wal-backend-check.js";
+export { pendingSnapshotOf, verifyWalMatchesBackend } from "./recovery/wal-backend-check.js";
 export { planMember } from "./bootstrap/join.js";
 export { HistoryFile } from "./divergence/history-file.js";
 export type { JoinPorts, SnapshotDownloads } from "./recovery/ports.js";

@@ -4,7 +4,7 @@
  * reports that and changes nothing.
  */
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { BoltFile } from "../../src/storage/bolt/index.js";
@@ -29,7 +29,7 @@ import {
   type TemporaryDir,
 } from "../support/index.js";
 import type { HardState, SnapshotMark } from "../../src/proto/index.js";
-import { runProgram } from "./pair.js";
+import { runProgram, type ProgramResult } from "./pair.js";
 
 let dir: TemporaryDir;
 const running = new Set<Member>();
@@ -168,13 +168,24 @@ test("an interrupted installation is repeated at every start until it completes"
   const rejected = await launch("target");
   await rejected.waitForLog("do not belong together");
   assert.equal((await rejected.exited).code, 1);
-  renameSync(stagedFile, snapshotPath(snapDir, mark.index));
-  for (const command of [["check"], ["convert", "--to=etcd"]]) {
-    const { code, stdout, stderr } = await runProgram(ourBinaries.etcdutl, [...command, `--data-dir=${dataDir}`]);
+  const received = snapshotPath(snapDir, mark.index);
+  const etcdutl = (...args: string[]): Promise<ProgramResult> =>
+    runProgram(ourBinaries.etcdutl, [...args, `--data-dir=${dataDir}`]);
+  // Peers send snapshots in bbolt's or LMDB's format. The old database is intact, but at the wrong entry.
+  const database = readFileSync(join(snapDir, "db"));
+  for (const unusable of [bytes.subarray(0, bytes.length / 2), database, database.subarray(0, database.length / 2)]) {
+    writeFileSync(received, unusable);
+    const { code, stdout } = await etcdutl("check");
+    assert.match(stdout, /^snapshot +damaged/m);
     assert.equal(code, 1);
-    assert.match(stderr, /stopped while it was installing the snapshot/);
-    assert.doesNotMatch(stdout, /damaged/);
   }
+  renameSync(stagedFile, received);
+  const checked = await etcdutl("check");
+  assert.match(checked.stdout, /^snapshot +ok .* the next start installs it$/m);
+  assert.equal(checked.code, 0);
+  const converted = await etcdutl("convert", "--to=etcd");
+  assert.match(converted.stderr, /stopped while it was installing the snapshot/);
+  assert.equal(converted.code, 1);
   for (let n = 0; n < 2; n++) {
     const killed = await launch("target");
     await killed.waitForLog("repeating an interrupted snapshot installation");

@@ -9,7 +9,7 @@ import { WalCorruptError } from "../../storage/wal/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 import { classifyDataDir } from "../disk/directory-state.js";
-import { UnfinishedInstallError, verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
+import { pendingSnapshotOf, verifyWalMatchesBackend } from "../recovery/wal-backend-check.js";
 import { WalGapError } from "./from-etcd.js";
 import { readMemberLog } from "./stopped-member.js";
 
@@ -42,11 +42,11 @@ export async function findUnusableWal(held: HeldDataDir, logger: Logger): Promis
   const { log, cut } = read;
   if (cut !== null) logger.warn("truncated an unacknowledged torn write at the end of the WAL", { ...cut });
   const { index, term } = position;
+  if (pendingSnapshotOf(held, log, index) !== null) return null;
   try {
     verifyWalMatchesBackend(held, log, { consistentIndex: index, term });
     return null;
   } catch (error) {
-    if (error instanceof UnfinishedInstallError) return null;
     if (!(error instanceof DataDirError)) throw error;
     const reason = `the database is at entry ${index}, and does not fit the WAL's entries ${log.mark.index + 1} to ${log.lastIndex}`;
     return { reason, isBehind: log.lastIndex <= index };

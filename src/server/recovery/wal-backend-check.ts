@@ -5,9 +5,14 @@ import type { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { DataDirError, LogLossError } from "../disk/data-access.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 
-/** Thrown when the database lags the WAL only because a received snapshot has yet to be installed. A start does that. */
-export class UnfinishedInstallError extends DataDirError {
-  override readonly name = "UnfinishedInstallError";
+/** Returns the path of the received snapshot that the next start will install over the database, or null. */
+export function pendingSnapshotOf(
+  { paths }: Pick<HeldDataDir, "paths">,
+  { mark }: ReplayedLog,
+  consistentIndex: number,
+): string | null {
+  const path = snapshotPath(paths.snapDir, mark.index);
+  return consistentIndex < mark.index && existsSync(path) ? path : null;
 }
 
 /**
@@ -31,17 +36,17 @@ export function verifyWalMatchesBackend(
         `${ready.term} in ${paths.dbPath}: they do not belong together (docs/recovery.md). Nothing was changed.`,
     );
   }
+  const pending = pendingSnapshotOf({ paths }, log, ready.consistentIndex);
+  if (pending !== null) {
+    throw new DataDirError(
+      `the member stopped while it was installing the snapshot ${pending}. If etcdutl check passes, start the member, ` +
+        `wait until it logs "restarted local member", stop it, and repeat this command. Nothing was changed.`,
+    );
+  }
   if (ready.consistentIndex < log.mark.index) {
-    const snapshot = snapshotPath(paths.snapDir, log.mark.index);
-    if (existsSync(snapshot)) {
-      throw new UnfinishedInstallError(
-        `the member stopped while it was installing the snapshot ${snapshot}: start it to complete the installation, ` +
-          `stop it with SIGTERM, and repeat this command. Nothing was changed.`,
-      );
-    }
     throw new DataDirError(
       `the WAL in ${paths.walDir} begins after entry ${log.mark.index}, but ${paths.dbPath} holds entries only up to ` +
-        `${ready.consistentIndex}, and the snapshot ${snapshot} does not exist: ` +
+        `${ready.consistentIndex}, and the snapshot ${snapshotPath(paths.snapDir, log.mark.index)} does not exist: ` +
         `they do not belong together (docs/recovery.md). Nothing was changed.`,
     );
   }

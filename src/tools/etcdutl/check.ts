@@ -6,18 +6,20 @@ import { existsSync, readFileSync } from "node:fs";
 import { checkBolt } from "../../storage/bolt/index.js";
 import { command, CommandError, ExitCode, print, stringFlag } from "../cli/index.js";
 import { findLmdbError } from "../../platform/native/index.js";
+import type { SnapshotMark } from "../../proto/index.js";
 import {
   verifyWalMatchesBackend,
   lockStoppedMember,
   readMemberLog,
   checkDataDirComplete,
-  UnfinishedInstallError,
+  pendingSnapshotOf,
   type DataDirs,
   type MemberPaths,
 } from "../../server/index.js";
 import { Bucket, decodeUint64, metaKey } from "../../storage/backend/index.js";
 import { entriesAfter, etcdSegments, readEtcdLog } from "../../storage/etcd-log/index.js";
 import { findHistoryProblems } from "../../storage/mvcc/index.js";
+import { checkSnapshotFile } from "../../storage/snap/index.js";
 import { toCommandError, withCommandErrors } from "./failure.js";
 import { historyOptions, openHistory } from "./history.js";
 import { lockDatabase } from "./lock-database.js";
@@ -40,8 +42,6 @@ class Report {
       this.#printLine(name, "ok", line);
       return found;
     } catch (error) {
-      // The data is not corrupt, but cannot be checked yet.
-      if (error instanceof UnfinishedInstallError) throw error;
       const failure = toCommandError(error);
       if (!(failure instanceof CommandError)) throw failure;
       this.#failureCount++;
@@ -120,13 +120,27 @@ async function checkEtcdTsMember(dirs: DataDirs, report: Report): Promise<void> 
       if (problem !== null) throw corruptionError([`${paths.dbPath}: ${problem}`]);
       const found = openLmdbDatabase(paths.dbPath);
       const position = positionOf(found);
-      if (log !== null) verifyWalMatchesBackend(held, log, position);
+      if (log !== null && pendingSnapshotOf(held, log, position.consistentIndex) === null)
+        verifyWalMatchesBackend(held, log, position);
       return { text: `${paths.dbPath}: up to entry ${position.consistentIndex} of term ${position.term}`, found };
     });
+    if (log !== null && database !== null) {
+      const snapshot = pendingSnapshotOf(held, log, positionOf(database).consistentIndex);
+      if (snapshot !== null) await checkPendingSnapshot(snapshot, log.mark, report);
+    }
     await checkHistory(database, report);
   } finally {
     held.release();
   }
+}
+
+/** Checks a snapshot that the member was installing when it stopped. */
+async function checkPendingSnapshot(path: string, mark: SnapshotMark, report: Report): Promise<void> {
+  await report.checkPart("snapshot", () => {
+    checkSnapshotFile(path, mark);
+    const text = `${path}: up to entry ${mark.index} of term ${mark.term}; the next start installs it`;
+    return Promise.resolve({ text, found: null });
+  });
 }
 
 async function checkEtcdMember(member: MemberPaths, report: Report, timeoutMs: number): Promise<void> {
