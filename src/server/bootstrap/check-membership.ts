@@ -5,15 +5,15 @@
  *
  * Thread: main, at startup.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { Config } from "../../platform/config/index.js";
-import { hasStarted, type Member } from "../../state/membership/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HistoryFile } from "../divergence/history-file.js";
 import { sharesId } from "../divergence/history.js";
 import { urlsOf } from "../recovery/rejoin.js";
 import { initialMembers, type MemberIdentity } from "./bootstrap.js";
-import { fetchClusterMembers } from "./peer-requests.js";
+import { findObjectingPeer } from "./objecting-peer.js";
 import { membershipAt, type StoredMembership } from "./wal-membership.js";
 
 interface StoredState extends StoredMembership {
@@ -56,11 +56,11 @@ export async function checkMembership(config: Config, network: PeerNetwork, stor
   }
 
   // Without proof of the history, the peers are the remaining evidence.
-  const checkPeer = async (peer: Member): Promise<void> => {
-    const cluster = await fetchClusterMembers(network, [peer]);
-    const listed = cluster?.members.find((member) => urlsOf(member) === urlsOf(self));
-    if (listed !== undefined && listed.id !== identity.memberId && !hasStarted(listed) && !removed.has(listed.id))
-      reject(`the data belongs to an earlier member: the cluster of ${peer.name} expects a new one at ${urlsOf(self)}`);
-  };
-  if (own !== undefined) await Promise.all(configured.filter((peer) => peer !== self).map(checkPeer));
+  if (own === undefined) return;
+  const peers = configured.filter((peer) => peer !== self);
+  const objector = await findObjectingPeer({ config, network, sleep }, peers, { own, members, removed });
+  if (objector !== null)
+    reject(
+      `the data belongs to an earlier member: the cluster of ${objector.name} expects a new one at ${urlsOf(self)}`,
+    );
 }

@@ -1,0 +1,74 @@
+/** Tests which peers a starting member waits for. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { ClusterMembers, PeerNetwork } from "../../peer/index.js";
+import { makeConfig } from "../../platform/config/index.js";
+import type { Member } from "../../state/membership/index.js";
+import { findObjectingPeer } from "./objecting-peer.js";
+
+const memberAt = (host: number, changes: Partial<Member> = {}): Member => ({
+  id: BigInt(host),
+  name: `m${host}`,
+  peerURLs: [`http://m${host}:2380`],
+  clientURLs: [`http://m${host}:2379`],
+  isLearner: false,
+  ...changes,
+});
+const [own, second, third] = [memberAt(1), memberAt(2), memberAt(3)];
+const successor = memberAt(1, { id: 9n, name: "", clientURLs: [] });
+
+/** Starts the search. Peers respond, and time passes, only when the test says so. */
+function search(members: readonly Member[] = [own, second, third]) {
+  const requests = new Map<Member, (response: { value: ClusterMembers } | null) => void>();
+  const timers: (() => void)[] = [];
+  const network = {
+    sendRequest: (peer: Member, _: unknown, respond: () => void) => void requests.set(peer, respond),
+  } as unknown as PeerNetwork;
+  const sleep = (): Promise<void> => new Promise((resolve) => void timers.push(resolve));
+  let result: Member | null | "waiting" = "waiting";
+  const known = { own, members, removed: new Set<bigint>() };
+  void findObjectingPeer({ config: makeConfig(new Map()), network, sleep }, members.slice(1), known).then(
+    (found) => (result = found),
+  );
+  return {
+    /** `listed` is the member that the peer has at this member's URL. Null fails the request. */
+    async respond(peer: Member, listed: Member | null) {
+      requests.get(peer)!(listed && { value: { clusterId: 1n, members: [listed, ...members.slice(1)] } });
+      await nextTurn();
+      return result;
+    },
+    async passTime() {
+      for (const wake of timers) wake();
+      await nextTurn();
+      return result;
+    },
+  };
+}
+
+test("a silent peer does not hold up a member that completes a quorum", async () => {
+  const { respond, passTime } = search();
+  assert.equal(await respond(second, own), "waiting");
+  assert.equal(await passTime(), null);
+});
+
+test("a reachable peer can still object after a quorum has agreed", async () => {
+  const { respond } = search();
+  await respond(second, own);
+  assert.equal(await respond(third, successor), third);
+});
+
+test("nothing is awaited once all peers have responded", async () => {
+  const { respond } = search();
+  await respond(second, own);
+  assert.equal(await respond(third, null), null);
+});
+
+test("without a quorum, every peer is awaited", async () => {
+  const learner = memberAt(4, { isLearner: true });
+  const { respond, passTime } = search([own, second, third, learner]);
+  await respond(second, null);
+  await respond(learner, own);
+  assert.equal(await passTime(), "waiting");
+  assert.equal(await respond(third, successor), third);
+});

@@ -1,0 +1,44 @@
+/**
+ * Asks the peers whether they expect a new member in place of the one whose data is here. Thread: main, at startup.
+ */
+import { hasStarted, type Member } from "../../state/membership/index.js";
+import type { JoinPorts } from "../recovery/ports.js";
+import { urlsOf } from "../recovery/rejoin.js";
+import { fetchClusterMembers } from "./peer-requests.js";
+
+/** A request takes a round trip each for TCP, TLS and HTTP. Operators set the heartbeat interval to cover one. */
+const roundTripsPerRequest = 3;
+
+export interface KnownMembership {
+  /** This member, as its data describes it. */
+  readonly own: Member;
+  readonly members: readonly Member[];
+  readonly removed: ReadonlySet<bigint>;
+}
+
+/**
+ * Returns one of `peers` that lists another member, which has never started, at this member's URL, or null. The cluster
+ * may need this member for its quorum. Once the peers that know it can form a quorum with it, the others therefore get
+ * only the time that a reachable peer needs.
+ */
+export async function findObjectingPeer(
+  { config, network, sleep }: Pick<JoinPorts, "config" | "network" | "sleep">,
+  peers: readonly Member[],
+  { own, members, removed }: KnownMembership,
+): Promise<Member | null> {
+  const voters = members.filter(({ isLearner }) => !isLearner).map(urlsOf);
+  const agreeing = new Set([urlsOf(own)]);
+  const hasQuorum = (): boolean => voters.filter((urls) => agreeing.has(urls)).length > voters.length / 2;
+  return new Promise((resolve, reject) => {
+    const ask = async (peer: Member): Promise<void> => {
+      const cluster = await fetchClusterMembers(network, [peer]);
+      const listed = cluster?.members.find((member) => urlsOf(member) === urlsOf(own));
+      if (listed === undefined) return;
+      if (listed.id === own.id) {
+        agreeing.add(urlsOf(peer));
+        if (hasQuorum()) void sleep(roundTripsPerRequest * config.heartbeatInterval).then(() => resolve(null));
+      } else if (!hasStarted(listed) && !removed.has(listed.id)) resolve(peer);
+    };
+    Promise.all(peers.map(ask)).then(() => resolve(null), reject);
+  });
+}
