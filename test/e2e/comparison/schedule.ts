@@ -82,11 +82,22 @@ function secondFault(prng: Prng, first: ScheduledFault): ScheduledFault {
   return second.kind === "drain" || resourceOf(second) === resourceOf(first) ? secondFault(prng, first) : second;
 }
 
+/**
+ * Turns a shutdown into a kill if another member has a fault. While a watch is open, etcd keeps voting for 7 s after
+ * SIGTERM, so the two members would fail at the same time only on etcd-ts.
+ */
+function overlapping(faults: readonly ScheduledFault[]): ScheduledFault[] {
+  return faults.map((fault) => {
+    const hasOther = faults.some(({ kind, member }) => kind !== "burst" && member !== fault.member);
+    return fault.kind === "restart" && hasOther ? { ...fault, signal: "SIGKILL" } : fault;
+  });
+}
+
 export function scheduleOf(seed: number): Schedule {
   const prng = new Prng(seed);
   const position = (seed + cycleLength - 1) % cycleLength;
   const first = { ...faultChoices[position % faultChoices.length]!(prng), member: 0, startMs: 0 } as const;
-  const faults = position < faultChoices.length ? [first] : [first, secondFault(prng, first)];
+  const faults = position < faultChoices.length ? [first] : overlapping([first, secondFault(prng, first)]);
   const hasPasswords = seed % 2 === Math.floor(position / faultChoices.length) % 2;
   const all = [0, 1, 2];
   const oneOrAll = (): number[] => prng.pick([[0], all]);

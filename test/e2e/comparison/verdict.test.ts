@@ -356,6 +356,32 @@ test("a sample has the differences in both directions, and counts once however m
   assert.deepEqual(higherRates([sample]), []);
 });
 
+test("a stream of clientv3 is compared with those on the other members if its own member restarts", () => {
+  const kill: ScheduledFault = { kind: "restart", signal: "SIGKILL", member: 0, ...timing };
+  const clients = [[0], [1], [2], [0, 1, 2]].map((members) => ({ library: "clientv3", members }) as const);
+  const result = (...delaysMs: number[]) => ({
+    outcomes: delaysMs.map((watchDelayMs) => ({ ...measure({}), watchDelayMs })),
+    stores: [],
+    failedMembers: 0,
+  });
+  const verdict = (fault: ScheduledFault, ...pinnedMs: number[]): string => {
+    const run = { ours: result(...pinnedMs, 4000), etcd: result(...pinnedMs, 0) };
+    return kindOf(differencesOf({ ...scheduleOf(1), faults: [fault], clients }, run));
+  };
+  assert.equal(verdict(kill, 0, 4000, 0), "passed");
+  assert.equal(verdict(kill, 4000, 0, 0), "undecided");
+  assert.equal(verdict(pause, 0, 4000, 0), "undecided");
+});
+
+test("a restart uses SIGTERM only if no other member has a fault", () => {
+  const withShutdown = Array.from({ length: 500 }, (_, i) => scheduleOf(i + 1).faults).filter((faults) =>
+    faults.some((fault) => fault.kind === "restart" && fault.signal === "SIGTERM"),
+  );
+  assert.ok(withShutdown.some(({ length }) => length === 2));
+  for (const faults of withShutdown)
+    assert.equal(new Set(faults.filter(({ kind }) => kind !== "burst").map(({ member }) => member)).size, 1);
+});
+
 test("the first 30 schedules have every fault and every client at least twice", () => {
   const schedules = Array.from({ length: 30 }, (_, i) => scheduleOf(i + 1));
   const repeated = (names: readonly string[]): number =>

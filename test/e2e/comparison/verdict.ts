@@ -180,11 +180,15 @@ const pinnedFigures = ({ schedule: { clients }, measure }: Case, { outcomes }: R
 /**
  * Returns etcd's figure for a client. Most clients with several endpoints pick a member for each stream at random, and
  * may be lucky on etcd only. Their streams are compared with the worst that a clientv3 on one member has experienced.
+ * The streams of a direct clientv3 start on m0, so they pick another member only if m0 restarts.
  */
 function baseline(found: Case, result: Result): number {
-  const { client, measure, etcd } = found;
-  if (client.members.length === 1 || isDirect(client) || !streamMeasures.includes(measure)) return etcd[measure];
-  return Math.max(etcd[measure], ...pinnedFigures(found, result));
+  const { schedule, client, measure, etcd } = found;
+  if (client.members.length === 1 || !streamMeasures.includes(measure)) return etcd[measure];
+  const pinned = pinnedFigures(found, result);
+  if (!isDirect(client)) return Math.max(etcd[measure], ...pinned);
+  const isMoved = schedule.faults.some(({ kind, member }) => kind === "restart" && member === 0);
+  return isMoved ? Math.max(etcd[measure], ...pinned.slice(1)) : etcd[measure];
 }
 
 /**
