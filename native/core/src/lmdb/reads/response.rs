@@ -298,10 +298,12 @@ mod tests {
 
     fn receive(mailbox: &Mailbox, into: &mut Vec<u8>) {
         let mut buffer = vec![0; 8 << 20];
-        let length = mailbox
+        while let length @ 1.. = mailbox
             .receive(&mut buffer)
-            .expect("the buffer is large enough");
-        into.extend_from_slice(&buffer[..length]);
+            .expect("the buffer is large enough")
+        {
+            into.extend_from_slice(&buffer[..length]);
+        }
     }
 
     #[test]
@@ -327,9 +329,9 @@ mod tests {
         let (mut reports, mut replies) = (Vec::new(), Vec::new());
         wait_until(|| {
             receive(&done, &mut reports);
-            receive(&gateway, &mut replies);
             reports.len() >= 50 * (PREFIX_BYTES + 32)
         });
+        receive(&gateway, &mut replies);
         set_gateway_mailbox(0, None);
         let (mut found, mut kinds) = (Vec::new(), Vec::new());
         let mut rest = &replies[..];
