@@ -9,7 +9,7 @@ import { fetchClusterMembers } from "./peer-requests.js";
 /** A request takes a round trip each for TCP, TLS and HTTP. Operators set the heartbeat interval to cover one. */
 const roundTripsPerRequest = 3;
 
-export interface KnownMembership {
+interface KnownMembership {
   /** This member, as its data describes it. */
   readonly own: Member;
   readonly members: readonly Member[];
