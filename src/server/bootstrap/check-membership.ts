@@ -8,9 +8,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { Config } from "../../platform/config/index.js";
+import type { Member } from "../../state/membership/index.js";
 import { DataDirError } from "../disk/data-access.js";
 import type { HistoryFile } from "../divergence/history-file.js";
 import { sharesId } from "../divergence/history.js";
+import type { ServerDependencies } from "../member/server-dependencies.js";
 import { urlsOf } from "../recovery/rejoin.js";
 import { initialMembers, type MemberIdentity } from "./bootstrap.js";
 import { findObjectingPeer } from "./objecting-peer.js";
@@ -21,16 +23,24 @@ interface StoredState extends StoredMembership {
   readonly history: HistoryFile;
 }
 
+const refusal = (reason: string): string => `${reason}. The data was kept; see docs/helm.md#old-volumes`;
+
 function reject(reason: string): never {
-  throw new DataDirError(`${reason}. The data was kept; see docs/helm.md#old-volumes`);
+  throw new DataDirError(refusal(reason));
 }
 
 /** Returns whether the data is known to belong to the cluster that --expected-history names. */
 export const hasExpectedHistory = ({ expectedHistory }: Config, { identity, formerIdentity }: HistoryFile): boolean =>
   sharesId(expectedHistory.split(","), [...identity, ...formerIdentity]);
 
-/** Throws `DataDirError` unless the stored state fits the configuration. Changes nothing. */
-export async function checkMembership(config: Config, network: PeerNetwork, stored: StoredState): Promise<void> {
+/**
+ * Throws `DataDirError` unless the stored state fits the configuration. Changes nothing. Calls `fatal` if a slow peer
+ * objects after it has returned.
+ */
+export async function checkMembership(
+  { config, network, fatal }: Pick<ServerDependencies, "config" | "fatal"> & { readonly network: PeerNetwork },
+  stored: StoredState,
+): Promise<void> {
   const { identity, history } = stored;
   const { members: configured, self } = initialMembers(config);
   const { members, removed } = membershipAt(stored);
@@ -58,9 +68,9 @@ export async function checkMembership(config: Config, network: PeerNetwork, stor
   // Without proof of the history, the peers are the remaining evidence.
   if (own === undefined) return;
   const peers = configured.filter((peer) => peer !== self);
-  const objector = await findObjectingPeer({ config, network, sleep }, peers, { own, members, removed });
-  if (objector !== null)
-    reject(
-      `the data belongs to an earlier member: the cluster of ${objector.name} expects a new one at ${urlsOf(self)}`,
-    );
+  const objectionOf = ({ name }: Member): string =>
+    `the data belongs to an earlier member: the cluster of ${name} expects a new one at ${urlsOf(self)}`;
+  const stop = (peer: Member): void => fatal("failed to check membership", { error: refusal(objectionOf(peer)) });
+  const objector = await findObjectingPeer({ config, network, sleep }, peers, { own, members, removed }, stop);
+  if (objector !== null) reject(objectionOf(objector));
 }

@@ -28,10 +28,11 @@ function search(members: readonly Member[] = [own, second, third]) {
   const sleep = (): Promise<void> => new Promise((resolve) => void timers.push(resolve));
   let result: Member | null | "waiting" = "waiting";
   const known = { own, members, removed: new Set<bigint>() };
-  void findObjectingPeer({ config: makeConfig(new Map()), network, sleep }, members.slice(1), known).then(
-    (found) => (result = found),
-  );
+  const late: Member[] = [];
+  const ports = { config: makeConfig(new Map()), network, sleep };
+  void findObjectingPeer(ports, members.slice(1), known, (peer) => late.push(peer)).then((found) => (result = found));
   return {
+    late,
     /** `listed` is the member that the peer has at this member's URL. Null fails the request. */
     async respond(peer: Member, listed: Member | null) {
       requests.get(peer)!(listed && { value: { clusterId: 1n, members: [listed, ...members.slice(1)] } });
@@ -71,4 +72,17 @@ test("without a quorum, every peer is awaited", async () => {
   await respond(learner, own);
   assert.equal(await passTime(), "waiting");
   assert.equal(await respond(third, successor), third);
+});
+
+test("an objection that arrives after the start is still reported", async () => {
+  const { respond, passTime, late } = search();
+  await respond(second, own);
+  await passTime();
+  await respond(third, successor);
+  assert.deepEqual(late, [third]);
+});
+
+test("a silent learner does not hold up the only voter", async () => {
+  const { passTime } = search([own, memberAt(2, { isLearner: true })]);
+  assert.equal(await passTime(), null);
 });

@@ -19,26 +19,35 @@ interface KnownMembership {
 /**
  * Returns one of `peers` that lists another member, which has never started, at this member's URL, or null. The cluster
  * may need this member for its quorum. Once the peers that know it can form a quorum with it, the others therefore get
- * only the time that a reachable peer needs.
+ * only the time that a reachable peer needs. If one objects after that, it is passed to `onLateObjection`.
  */
 export async function findObjectingPeer(
   { config, network, sleep }: Pick<JoinPorts, "config" | "network" | "sleep">,
   peers: readonly Member[],
   { own, members, removed }: KnownMembership,
+  onLateObjection: (peer: Member) => void,
 ): Promise<Member | null> {
   const voters = members.filter(({ isLearner }) => !isLearner).map(urlsOf);
-  const agreeing = new Set([urlsOf(own)]);
-  const hasQuorum = (): boolean => voters.filter((urls) => agreeing.has(urls)).length > voters.length / 2;
+  const agreeing = new Set<string>();
   return new Promise((resolve, reject) => {
+    let onObjection: (peer: Member) => void = resolve;
+    const stopWaiting = (): void => {
+      onObjection = onLateObjection;
+      resolve(null);
+    };
+    const agree = (member: Member): void => {
+      agreeing.add(urlsOf(member));
+      if (voters.filter((urls) => agreeing.has(urls)).length > voters.length / 2)
+        void sleep(roundTripsPerRequest * config.heartbeatInterval).then(stopWaiting);
+    };
     const ask = async (peer: Member): Promise<void> => {
       const cluster = await fetchClusterMembers(network, [peer]);
       const listed = cluster?.members.find((member) => urlsOf(member) === urlsOf(own));
       if (listed === undefined) return;
-      if (listed.id === own.id) {
-        agreeing.add(urlsOf(peer));
-        if (hasQuorum()) void sleep(roundTripsPerRequest * config.heartbeatInterval).then(() => resolve(null));
-      } else if (!hasStarted(listed) && !removed.has(listed.id)) resolve(peer);
+      if (listed.id === own.id) agree(peer);
+      else if (!hasStarted(listed) && !removed.has(listed.id)) onObjection(peer);
     };
-    Promise.all(peers.map(ask)).then(() => resolve(null), reject);
+    agree(own);
+    Promise.all(peers.map(ask)).then(stopWaiting, reject);
   });
 }

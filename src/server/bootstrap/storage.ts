@@ -239,7 +239,7 @@ async function reopen(dependencies: Dependencies, hooks: StorageHooks, dataDir: 
     verifyWalMatchesBackend(dataDir, log, ready);
     if (config.checkMembership) {
       const history = historyUpTo(ready.consistentIndex);
-      await checkMembership(config, dependencies.network, { ...membership, identity, history });
+      await checkMembership(dependencies, { ...membership, identity, history });
       if (hasExpectedHistory(config, history) && isRemoved && !config.forceNewCluster)
         throw new MemberRemovedError("this member has been removed from its cluster");
     }
