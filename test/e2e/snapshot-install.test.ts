@@ -181,8 +181,11 @@ test("an interrupted installation is repeated at every start until it completes"
   }
   renameSync(stagedFile, received);
   const checked = await etcdutl("check");
-  assert.match(checked.stdout, /^snapshot +ok .* the next start installs it$/m);
+  assert.match(checked.stdout, /^snapshot +ok .* not installed yet$/m);
   assert.equal(checked.code, 0);
+  writeFileSync(join(snapDir, "db"), database.subarray(0, database.length / 2));
+  assert.match((await etcdutl("check")).stdout, /^database +damaged[^]*^snapshot +ok/m);
+  writeFileSync(join(snapDir, "db"), database);
   const converted = await etcdutl("convert", "--to=etcd");
   assert.match(converted.stderr, /stopped while it was installing the snapshot/);
   assert.equal(converted.code, 1);

@@ -124,8 +124,8 @@ async function checkEtcdTsMember(dirs: DataDirs, report: Report): Promise<void> 
         verifyWalMatchesBackend(held, log, position);
       return { text: `${paths.dbPath}: up to entry ${position.consistentIndex} of term ${position.term}`, found };
     });
-    if (log !== null && database !== null) {
-      const snapshot = pendingSnapshotOf(held, log, positionOf(database).consistentIndex);
+    if (log !== null) {
+      const snapshot = pendingSnapshotOf(held, log, database === null ? 0 : positionOf(database).consistentIndex);
       if (snapshot !== null) await checkPendingSnapshot(snapshot, log.mark, report);
     }
     await checkHistory(database, report);
@@ -138,7 +138,7 @@ async function checkEtcdTsMember(dirs: DataDirs, report: Report): Promise<void> 
 async function checkPendingSnapshot(path: string, mark: SnapshotMark, report: Report): Promise<void> {
   await report.checkPart("snapshot", () => {
     checkSnapshotFile(path, mark);
-    const text = `${path}: up to entry ${mark.index} of term ${mark.term}; the next start installs it`;
+    const text = `${path}: up to entry ${mark.index} of term ${mark.term}; not installed yet`;
     return Promise.resolve({ text, found: null });
   });
 }
