@@ -82,13 +82,17 @@ function secondFault(prng: Prng, first: ScheduledFault): ScheduledFault {
   return second.kind === "drain" || resourceOf(second) === resourceOf(first) ? secondFault(prng, first) : second;
 }
 
+/** Returns whether a fault can keep its member from being part of a quorum. */
+export const costsVote = ({ kind, durationMs }: ScheduledFault): boolean =>
+  kind === "pause" || kind === "restart" || kind.endsWith("partition") || (kind === "stall" && durationMs > 1000);
+
 /**
- * Turns a shutdown into a kill if another member has a fault. While a watch is open, etcd keeps voting for 7 s after
+ * Turns a shutdown into a kill if another member fails too. While a watch is open, etcd keeps voting for 7 s after
  * SIGTERM, so the two members would fail at the same time only on etcd-ts.
  */
 function overlapping(faults: readonly ScheduledFault[]): ScheduledFault[] {
   return faults.map((fault) => {
-    const hasOther = faults.some(({ kind, member }) => kind !== "burst" && member !== fault.member);
+    const hasOther = faults.some((other) => other.member !== fault.member && costsVote(other));
     return fault.kind === "restart" && hasOther ? { ...fault, signal: "SIGKILL" } : fault;
   });
 }

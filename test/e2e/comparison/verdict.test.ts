@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { outcomeOf, type CallRecord, type History, type Outcome } from "./outcome.js";
 import { higherRates, needsMoreRuns, sampleOf, type Sample } from "./rates.js";
-import { clientName, scheduleOf, type ClientPlan, type Schedule, type ScheduledFault } from "./schedule.js";
+import { clientName, costsVote, scheduleOf, type ClientPlan, type Schedule, type ScheduledFault } from "./schedule.js";
 import { differencesOf, verdictOf, type Difference } from "./verdict.js";
 
 const period = {
@@ -356,7 +356,7 @@ test("a sample has the differences in both directions, and counts once however m
   assert.deepEqual(higherRates([sample]), []);
 });
 
-test("a stream of clientv3 is compared with those on the other members if its own member restarts", () => {
+test("a watch of clientv3 is compared with one on a failed member if its own member restarts", () => {
   const kill: ScheduledFault = { kind: "restart", signal: "SIGKILL", member: 0, ...timing };
   const clients = [[0], [1], [2], [0, 1, 2]].map((members) => ({ library: "clientv3", members }) as const);
   const result = (...delaysMs: number[]) => ({
@@ -364,22 +364,23 @@ test("a stream of clientv3 is compared with those on the other members if its ow
     stores: [],
     failedMembers: 0,
   });
-  const verdict = (fault: ScheduledFault, ...pinnedMs: number[]): string => {
+  const verdict = (faults: ScheduledFault[], ...pinnedMs: number[]): string => {
     const run = { ours: result(...pinnedMs, 4000), etcd: result(...pinnedMs, 0) };
-    return kindOf(differencesOf({ ...scheduleOf(1), faults: [fault], clients }, run));
+    return kindOf(differencesOf({ ...scheduleOf(1), faults, clients }, run));
   };
-  assert.equal(verdict(kill, 0, 4000, 0), "passed");
-  assert.equal(verdict(kill, 4000, 0, 0), "undecided");
-  assert.equal(verdict(pause, 0, 4000, 0), "undecided");
+  const other = { ...pause, member: 1 } as const;
+  assert.equal(verdict([kill, other], 0, 4000, 0), "passed");
+  assert.equal(verdict([kill, other], 4000, 0, 4000), "undecided");
+  for (const faults of [[kill], [pause, other]]) assert.equal(verdict(faults, 0, 4000, 0), "undecided");
 });
 
-test("a restart uses SIGTERM only if no other member has a fault", () => {
-  const withShutdown = Array.from({ length: 500 }, (_, i) => scheduleOf(i + 1).faults).filter((faults) =>
+test("a restart uses SIGTERM only if no other member fails", () => {
+  const withShutdown = Array.from({ length: 2000 }, (_, i) => scheduleOf(i + 1).faults).filter((faults) =>
     faults.some((fault) => fault.kind === "restart" && fault.signal === "SIGTERM"),
   );
-  assert.ok(withShutdown.some(({ length }) => length === 2));
+  assert.ok(withShutdown.some((faults) => faults.some(({ kind, member }) => kind === "slow disk" && member === 1)));
   for (const faults of withShutdown)
-    assert.equal(new Set(faults.filter(({ kind }) => kind !== "burst").map(({ member }) => member)).size, 1);
+    assert.equal(new Set(faults.filter(costsVote).map(({ member }) => member)).size, 1);
 });
 
 test("the first 30 schedules have every fault and every client at least twice", () => {

@@ -1,6 +1,6 @@
 /** Decides whether etcd-ts did worse than etcd in a schedule. All allowances and exceptions are in this file. */
 import { callTimeoutMs, leaseTtlMs, measures, type Measure, type Outcome } from "./outcome.js";
-import { clientName, type ClientPlan, type Schedule } from "./schedule.js";
+import { clientName, costsVote, type ClientPlan, type Schedule } from "./schedule.js";
 import { storeOperations, type StoreOutcome } from "./store-probe.js";
 
 /**
@@ -180,7 +180,7 @@ const pinnedFigures = ({ schedule: { clients }, measure }: Case, { outcomes }: R
 /**
  * Returns etcd's figure for a client. Most clients with several endpoints pick a member for each stream at random, and
  * may be lucky on etcd only. Their streams are compared with the worst that a clientv3 on one member has experienced.
- * The streams of a direct clientv3 start on m0, so they pick another member only if m0 restarts.
+ * The watches of a direct clientv3 start on m0, so they can end up on a failed m1 only if m0 restarts.
  */
 function baseline(found: Case, result: Result): number {
   const { schedule, client, measure, etcd } = found;
@@ -188,7 +188,8 @@ function baseline(found: Case, result: Result): number {
   const pinned = pinnedFigures(found, result);
   if (!isDirect(client)) return Math.max(etcd[measure], ...pinned);
   const isMoved = schedule.faults.some(({ kind, member }) => kind === "restart" && member === 0);
-  return isMoved ? Math.max(etcd[measure], ...pinned.slice(1)) : etcd[measure];
+  const canMoveToFault = isMoved && schedule.faults.some((fault) => fault.member === 1 && costsVote(fault));
+  return measure === "watchDelayMs" && canMoveToFault ? Math.max(etcd[measure], pinned[1]!) : etcd[measure];
 }
 
 /**
