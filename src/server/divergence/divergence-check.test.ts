@@ -19,11 +19,14 @@ async function memberWith(memberId: bigint, identity: readonly string[] = []) {
     ready: Promise.resolve(),
     leader: 1n,
     isQuarantined: false,
+    quarantine: () => void (core.isQuarantined = true),
     raft: { lastIndex: 10, node: { progress: () => [] } },
     cluster: { view: { voters, members: new Map(voters.map((voter) => [voter.id, voter])) } },
   };
   const apply = { progress: { appliedIndex: 10 }, stateSamples: () => Promise.resolve([]) };
-  const options = { identity: { memberId, clusterId: 9n }, directoryId: `dir${memberId}`, core, history, apply };
+  const outputs = { mark: { write: () => {} }, logger: { warn: () => {}, error: () => {} } };
+  const ids = { identity: { memberId, clusterId: 9n }, directoryId: `dir${memberId}` };
+  const options = { ...ids, ...outputs, core, history, apply };
   const check = new DivergenceCheck(options as unknown as ConstructorParameters<typeof DivergenceCheck>[0]);
   await core.ready;
   return { check, core, history };
@@ -50,4 +53,15 @@ test("a quorum of followers forms no identity while their leader may have one", 
 
 test("followers form an identity once their leader has reported without a claim, as etcd does", async () => {
   assert.deepEqual(await identityAfter({ claim: undefined }), ["dir2", "dir3"]);
+});
+
+test("a quorum with an unrelated identity quarantines a member, unless that member has been removed", async () => {
+  for (const isRemoved of [false, true]) {
+    const { check, core, history } = await memberWith(3n, ["old"]);
+    history.segments = [];
+    for (const id of [1n, 2n]) check.reported(id, (await memberWith(id, ["new"])).check.report());
+    if (isRemoved) check.stop();
+    check.tick();
+    assert.equal(core.isQuarantined, !isRemoved);
+  }
 });

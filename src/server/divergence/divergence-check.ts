@@ -59,6 +59,7 @@ export class DivergenceCheck implements PeerGuard {
   #isHashing = false;
   /** Whether an entry that this process proposed has been applied, which shows that it has the leader's log. */
   #hasJoined = false;
+  #isStopped = false;
   #ticks = 0;
   #disputeTicks = 0;
   /** Seconds for which some voter has differed, even if a quorum confirms this member. */
@@ -76,6 +77,14 @@ export class DivergenceCheck implements PeerGuard {
   start(): void {
     const reason = this.#options.mark.read();
     if (reason !== null) this.#quarantine(reason);
+  }
+
+  /**
+   * Called when the member has been removed and is about to exit. It no longer checks its own data, because the members
+   * that replaced it can have formed an identity that it does not know.
+   */
+  stop(): void {
+    this.#isStopped = true;
   }
 
   /** The peers that differ from this member or are quarantined. */
@@ -133,6 +142,7 @@ export class DivergenceCheck implements PeerGuard {
   /** Must be called once per second. */
   tick(): void {
     const { core } = this.#options;
+    if (this.#isStopped) return;
     if (++this.#ticks % sampleTicks === 0 && this.#areSamplesOutdated) void this.#collectSamples();
     if (core.isQuarantined) return;
     for (const [id, peer] of this.#peers) {

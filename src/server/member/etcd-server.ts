@@ -240,6 +240,7 @@ export class EtcdServer {
 
   #onRemoved(): void {
     if (this.config.checkMembership) this.#storage.marks.setRemoved(true);
+    this.divergence?.stop();
     this.#ports.removed();
   }
 
