@@ -19,7 +19,7 @@ const [own, second, third] = [memberAt(1), memberAt(2), memberAt(3)];
 const successor = memberAt(1, { id: 9n, name: "", clientURLs: [] });
 
 /** Starts the search. Peers respond, and time passes, only when the test says so. */
-function search(members: readonly Member[] = [own, second, third]) {
+function search(members: readonly Member[] = [own, second, third], peers = members.slice(1)) {
   const requests = new Map<Member, (response: { value: ClusterMembers } | null) => void>();
   const timers: (() => void)[] = [];
   const network = {
@@ -30,7 +30,7 @@ function search(members: readonly Member[] = [own, second, third]) {
   const known = { own, members, removed: new Set<bigint>() };
   const late: Member[] = [];
   const ports = { config: makeConfig(new Map()), network, sleep };
-  void findObjectingPeer(ports, members.slice(1), known, (peer) => late.push(peer)).then((found) => (result = found));
+  void findObjectingPeer(ports, peers, known, (peer) => late.push(peer)).then((found) => (result = found));
   return {
     late,
     /** `listed` is the member that the peer has at this member's URL. Null fails the request. */
@@ -85,4 +85,10 @@ test("an objection that arrives after the start is still reported", async () => 
 test("a silent learner does not hold up the only voter", async () => {
   const { passTime } = search([own, memberAt(2, { isLearner: true })]);
   assert.equal(await passTime(), null);
+});
+
+test("the only voter waits for configured peers that its data does not list", async () => {
+  const { respond, passTime } = search([own], [second, third]);
+  assert.equal(await passTime(), "waiting");
+  assert.equal(await respond(second, successor), second);
 });

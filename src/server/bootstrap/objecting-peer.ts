@@ -28,6 +28,8 @@ export async function findObjectingPeer(
   onLateObjection: (peer: Member) => void,
 ): Promise<Member | null> {
   const voters = members.filter(({ isLearner }) => !isLearner).map(urlsOf);
+  // Data that lacks a configured peer may be of an earlier, smaller cluster, whose quorum proves nothing.
+  const knowsAllPeers = peers.every((peer) => members.map(urlsOf).includes(urlsOf(peer)));
   const agreeing = new Set<string>();
   return new Promise((resolve, reject) => {
     let onObjection: (peer: Member) => void = resolve;
@@ -37,7 +39,7 @@ export async function findObjectingPeer(
     };
     const agree = (member: Member): void => {
       agreeing.add(urlsOf(member));
-      if (voters.filter((urls) => agreeing.has(urls)).length > voters.length / 2)
+      if (knowsAllPeers && voters.filter((urls) => agreeing.has(urls)).length > voters.length / 2)
         void sleep(roundTripsPerRequest * config.heartbeatInterval).then(stopWaiting);
     };
     const ask = async (peer: Member): Promise<void> => {
