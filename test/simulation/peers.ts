@@ -282,8 +282,15 @@ export class SimulatedPeers implements PeerNetwork {
   }
 
   #probe(): void {
-    const serve: Serve<PeerReport> = ({ handler }, respond) => handler?.guard && respond(handler.guard.report());
-    for (const id of this.#peerIds) this.#call(id, serve, (report) => this.handler?.guard?.reported(id, report));
+    const ownId = this.#process.member.id;
+    const serve: Serve<{ report: PeerReport; isRemoved: boolean }> = ({ handler }, respond) =>
+      handler?.guard && respond({ report: handler.guard.report(), isRemoved: handler.isRemoved(ownId) });
+    for (const id of this.#peerIds)
+      this.#call(id, serve, ({ report, isRemoved }) => {
+        this.handler?.guard?.reported(id, report);
+        // An excluded peer gets no messages to reject. A real member still dials its streams, and learns of its removal.
+        if (isRemoved && this.#excludes(id)) this.handler?.removed();
+      });
   }
 
   get connectedIds(): bigint[] {
