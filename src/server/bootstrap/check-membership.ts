@@ -71,6 +71,7 @@ export async function checkMembership(
   const objectionOf = ({ name }: Member): string =>
     `the data belongs to an earlier member: the cluster of ${name} expects a new one at ${urlsOf(self)}`;
   const stop = (peer: Member): void => fatal("failed to check membership", { error: refusal(objectionOf(peer)) });
-  const objector = await findObjectingPeer({ config, network, sleep }, peers, { own, members, removed }, stop);
+  const known = { clusterId: identity.clusterId, own, members, removed };
+  const objector = await findObjectingPeer({ config, network, sleep }, peers, known, stop);
   if (objector !== null) reject(objectionOf(objector));
 }

@@ -27,15 +27,15 @@ function search(members: readonly Member[] = [own, second, third], peers = membe
   } as unknown as PeerNetwork;
   const sleep = (): Promise<void> => new Promise((resolve) => void timers.push(resolve));
   let result: Member | null | "waiting" = "waiting";
-  const known = { own, members, removed: new Set<bigint>() };
+  const known = { clusterId: 1n, own, members, removed: new Set<bigint>() };
   const late: Member[] = [];
   const ports = { config: makeConfig(new Map()), network, sleep };
   void findObjectingPeer(ports, peers, known, (peer) => late.push(peer)).then((found) => (result = found));
   return {
     late,
     /** `listed` is the member that the peer has at this member's URL. Null fails the request. */
-    async respond(peer: Member, listed: Member | null) {
-      requests.get(peer)!(listed && { value: { clusterId: 1n, members: [listed, ...members.slice(1)] } });
+    async respond(peer: Member, listed: Member | null, clusterId = 1n) {
+      requests.get(peer)!(listed && { value: { clusterId, members: [listed, ...members.slice(1)] } });
       await nextTurn();
       return result;
     },
@@ -91,4 +91,19 @@ test("the only voter waits for configured peers that its data does not list", as
   const { respond, passTime } = search([own], [second, third]);
   assert.equal(await passTime(), "waiting");
   assert.equal(await respond(second, successor), second);
+});
+
+test("a peer that the data does not list may belong to the same cluster, which has grown", async () => {
+  const { respond } = search([own], [second]);
+  assert.equal(await respond(second, own), null);
+});
+
+test("a peer of another cluster objects only if that cluster has a quorum", async () => {
+  for (const hasQuorum of [false, true]) {
+    const { respond } = search([own], [second]);
+    assert.equal(await respond(second, own, 2n), "waiting");
+    // The next request is the linearizable read.
+    const afterRead = await respond(second, hasQuorum ? own : null, 2n);
+    assert.equal(hasQuorum ? await respond(second, own, 2n) : afterRead, hasQuorum ? second : null);
+  }
 });

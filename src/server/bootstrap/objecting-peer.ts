@@ -10,6 +10,7 @@ import { fetchClusterMembers } from "./peer-requests.js";
 const roundTripsPerRequest = 3;
 
 interface KnownMembership {
+  readonly clusterId: bigint;
   /** This member, as its data describes it. */
   readonly own: Member;
   readonly members: readonly Member[];
@@ -17,19 +18,24 @@ interface KnownMembership {
 }
 
 /**
- * Returns one of `peers` that lists another member, which has never started, at this member's URL, or null. The cluster
- * may need this member for its quorum. Once the peers that know it can form a quorum with it, the others therefore get
- * only the time that a reachable peer needs. If one objects after that, it is passed to `onLateObjection`.
+ * Returns one of `peers` that objects to this member, or null. A peer objects if it lists another member, which has
+ * never started, at this member's URL. A peer that the data does not list also objects if it belongs to another cluster
+ * that includes that URL and has a quorum.
+ *
+ * The cluster may need this member for its quorum. Once the peers that know it can form a quorum with it, the others
+ * therefore get only the time that a reachable peer needs. If one objects after that, it is passed to `onLateObjection`.
  */
 export async function findObjectingPeer(
   { config, network, sleep }: Pick<JoinPorts, "config" | "network" | "sleep">,
   peers: readonly Member[],
-  { own, members, removed }: KnownMembership,
+  { clusterId, own, members, removed }: KnownMembership,
   onLateObjection: (peer: Member) => void,
 ): Promise<Member | null> {
   const voters = members.filter(({ isLearner }) => !isLearner).map(urlsOf);
+  const knownUrls = new Set(members.map(urlsOf));
+  const isKnown = (peer: Member): boolean => knownUrls.has(urlsOf(peer));
   // Data that lacks a configured peer may be of an earlier, smaller cluster, whose quorum proves nothing.
-  const knowsAllPeers = peers.every((peer) => members.map(urlsOf).includes(urlsOf(peer)));
+  const knowsAllPeers = peers.every(isKnown);
   const agreeing = new Set<string>();
   return new Promise((resolve, reject) => {
     let onObjection: (peer: Member) => void = resolve;
@@ -46,8 +52,11 @@ export async function findObjectingPeer(
       const cluster = await fetchClusterMembers(network, [peer]);
       const listed = cluster?.members.find((member) => urlsOf(member) === urlsOf(own));
       if (listed === undefined) return;
-      if (listed.id === own.id) agree(peer);
-      else if (!hasStarted(listed) && !removed.has(listed.id)) onObjection(peer);
+      if (listed.id !== own.id && !hasStarted(listed) && !removed.has(listed.id)) onObjection(peer);
+      else if (!isKnown(peer) && cluster?.clusterId !== clusterId) {
+        // Member IDs derive from URLs, so they can match by chance. Without a quorum, the peer may be the leftover.
+        if ((await fetchClusterMembers(network, [peer], { isLinearizable: true })) !== null) onObjection(peer);
+      } else if (listed.id === own.id) agree(peer);
     };
     agree(own);
     Promise.all(peers.map(ask)).then(stopWaiting, reject);

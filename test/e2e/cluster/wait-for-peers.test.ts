@@ -69,6 +69,11 @@ function assertNotBootstrapped(...members: readonly ClusterMember[]): void {
   for (const { member, name } of members) assert.ok(!member!.log.some((line) => line.includes(bootstrapped)), name);
 }
 
+async function assertRejected(member: Member, reason: RegExp): Promise<void> {
+  assert.equal((await member.exited).code, 1);
+  assert.match(member.log.at(-1)!, reason);
+}
+
 test("a majority without data forms no second cluster, whether or not it can reach the survivor", async (t) => {
   const site = await Site.open(t);
   const [survivor, ...lost] = site.members;
@@ -176,10 +181,6 @@ test("--check-membership rejects and keeps data that does not fit the installati
   const [site, elsewhere] = [await Site.open(t), await Site.open(t)];
   const [first, second, third] = site.members;
   const check = "--check-membership";
-  const assertRejected = async (member: Member, reason: RegExp): Promise<void> => {
-    assert.equal((await member.exited).code, 1);
-    assert.match(member.log.at(-1)!, reason);
-  };
   const historyOf = async ({ clientPort }: ClusterMember): Promise<string | undefined> =>
     /history_info\{identity="(.+)"/.exec(await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text())?.[1];
   await site.startAll(check);
@@ -204,6 +205,17 @@ test("--check-membership rejects and keeps data that does not fit the installati
   await site
     .launch(first, check, recovered, `--initial-cluster=n0=${first.peerUrl}`)
     .waitForLog("may only join an existing cluster");
+});
+
+test("the volume of a former one-member cluster does not serve next to the cluster that replaced it", async (t) => {
+  const site = await Site.open(t);
+  const [stale, ...others] = site.members;
+  await stale.launch(ourCommand(), `n0=${stale.peerUrl}`).ready();
+  await stale.member!.stop();
+  await Promise.all(others.map((member) => site.launch(member, "--wait-for-peers=false").ready()));
+  const member = site.launch(stale, "--check-membership", "--expected-history=any");
+  await assert.rejects(member.ready());
+  await assertRejected(member, /the data belongs to an earlier member/);
 });
 
 test("a refused --force-new-cluster keeps the ID that --expected-history needs", async (t) => {
