@@ -107,3 +107,10 @@ test("a peer of another cluster objects only if that cluster has a quorum", asyn
     assert.equal(hasQuorum ? await respond(second, own, 2n) : afterRead, hasQuorum ? second : null);
   }
 });
+
+test("a peer of another cluster does not object if its read shows that the URL has been removed", async () => {
+  const { respond } = search([own], [second]);
+  await respond(second, own, 2n);
+  await respond(second, own, 2n);
+  assert.equal(await respond(second, third, 2n), null);
+});

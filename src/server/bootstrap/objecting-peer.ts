@@ -1,6 +1,7 @@
 /**
  * Asks the peers whether they expect a new member in place of the one whose data is here. Thread: main, at startup.
  */
+import type { ClusterMembers } from "../../peer/index.js";
 import { hasStarted, type Member } from "../../state/membership/index.js";
 import type { JoinPorts } from "../recovery/ports.js";
 import { urlsOf } from "../recovery/rejoin.js";
@@ -36,6 +37,8 @@ export async function findObjectingPeer(
   const isKnown = (peer: Member): boolean => knownUrls.has(urlsOf(peer));
   // Data that lacks a configured peer may be of an earlier, smaller cluster, whose quorum proves nothing.
   const knowsAllPeers = peers.every(isKnown);
+  const listedBy = (cluster: ClusterMembers | null): Member | undefined =>
+    cluster?.members.find((member) => urlsOf(member) === urlsOf(own));
   const agreeing = new Set<string>();
   return new Promise((resolve, reject) => {
     let onObjection: (peer: Member) => void = resolve;
@@ -50,12 +53,13 @@ export async function findObjectingPeer(
     };
     const ask = async (peer: Member): Promise<void> => {
       const cluster = await fetchClusterMembers(network, [peer]);
-      const listed = cluster?.members.find((member) => urlsOf(member) === urlsOf(own));
+      const listed = listedBy(cluster);
       if (listed === undefined) return;
       if (listed.id !== own.id && !hasStarted(listed) && !removed.has(listed.id)) onObjection(peer);
       else if (!isKnown(peer) && cluster?.clusterId !== clusterId) {
         // Member IDs derive from URLs, so they can match by chance. Without a quorum, the peer may be the leftover.
-        if ((await fetchClusterMembers(network, [peer], { isLinearizable: true })) !== null) onObjection(peer);
+        const current = await fetchClusterMembers(network, [peer], { isLinearizable: true });
+        if (listedBy(current) !== undefined) onObjection(peer);
       } else if (listed.id === own.id) agree(peer);
     };
     agree(own);
