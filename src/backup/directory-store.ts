@@ -4,7 +4,7 @@
  */
 import { mkdir, open, readdir, rename, rmdir, stat } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
-import { syncDirectory } from "../platform/base/index.js";
+import { syncPathAsync } from "../platform/base/index.js";
 import { removeLargeFile, writeThrough } from "../platform/native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { historyNamePattern } from "./catalog.js";
@@ -76,8 +76,8 @@ export class DirectoryStore implements BackupStore {
       await removeFile(partial).catch(() => {});
       throw error;
     }
-    await syncDirectory(dirname(path));
-    await syncDirectory(this.#directory);
+    await syncPathAsync(dirname(path));
+    await syncPathAsync(this.#directory);
   }
 
   async remove(name: string): Promise<void> {

@@ -275,6 +275,27 @@ const slowDisk = inTempDir(async (dir) => {
 });
 test("a deadline or cancellation does not withdraw a proposed write", { skip }, slowDisk);
 
+const restartOnSlowDisk = inTempDir(async (dir) => {
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"));
+  await (await Member.start(options)).kill();
+  const segments = readdirSync(join(dir, "data/member/wal")).filter((name) => name.endsWith(".seg"));
+  const inMember = ["", "snap", "snap/db", "wal", ...segments.map((name) => `wal/${name}`)];
+  const paths = [dir, options.dataDir, ...inMember.map((each) => join(dir, "data/member", each))];
+  const inject = ["-e", "inject=fsync:delay_enter=300000"];
+  const traced = new TracedMember(options, join(dir, "trace"), ["fsync", "pwrite64"], inject);
+  try {
+    await traced.member.ready();
+    const calls = traced.calls();
+    const firstWrite = calls.find((call) => call.name === "pwrite64" && /(\.seg|\/db)$/.test(descriptorPath(call)))!;
+    const syncs = calls.filter(({ name, end }) => name === "fsync" && end < firstWrite.begin);
+    for (const path of paths) assert.ok(syncs.map(descriptorPath).includes(path), `${path} is synced before any write`);
+    assert.ok(syncs[1]!.begin < syncs[0]!.end, "the second sync starts before the first one ends");
+  } finally {
+    await traced.kill();
+  }
+});
+test("a restart syncs the inherited files concurrently, before it writes", { skip }, restartOnSlowDisk);
+
 /**
  * Creates a data directory, and returns strace flags that fail the syncs of its first WAL segment permanently, like a
  * broken disk, starting with the 150th. A start syncs that file less often. The flags must name the file, because the

@@ -85,12 +85,12 @@ export function syncPath(path: string | Buffer): void {
   }
 }
 
-/** Makes the entries of a directory durable, without blocking the thread. */
-export async function syncDirectory(path: string): Promise<void> {
-  const dir = await open(path, "r");
+/** Like `syncPath`, but does not block the thread. */
+export async function syncPathAsync(path: string): Promise<void> {
+  const handle = await open(path, "r");
   try {
-    await dir.sync();
+    await handle.sync();
   } finally {
-    await dir.close();
+    await handle.close();
   }
 }

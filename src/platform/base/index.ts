@@ -73,7 +73,7 @@ export { cleanUpRotatedFiles, type Rotation } from "./rotating-file.js";
 export { silentLogger, type LogFields, type Logger } from "./logger.js";
 export { SeededPrng, splitMix32, Xoshiro128, type Prng } from "./prng.js";
 export { ascending, sortInSlices } from "./sort-in-slices.js";
-export { copyPrivately, keepOwner, linkOrCopy, syncDirectory, syncPath } from "./files.js";
+export { copyPrivately, keepOwner, linkOrCopy, syncPath, syncPathAsync } from "./files.js";
 export { readWritten, removeDurably, writeDurably } from "./marker-files.js";
 export { openErrorText, systemErrorText, systemReason, withGoSystemErrors } from "./system-reason.js";
 export { isTypoOf, suggestionText } from "./typo.js";

@@ -31,7 +31,7 @@ export async function prepareDataDir(config: PrepareConfig, logger: Logger): Pro
   if (needsData && !existsSync(paths.memberDir)) throw noDataError(config);
   const held = holdDataDir(config, logger);
   try {
-    recoverDataDir(held, logger);
+    await recoverDataDir(held, logger);
     await adoptDataDir(held, config, logger);
     const isNew = needsBootstrap(paths);
     if (isNew && needsData) throw noDataError(config);

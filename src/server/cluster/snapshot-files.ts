@@ -18,7 +18,7 @@ import { randomUUID } from "node:crypto";
 import { mkdir, open, readdir, rename } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { ApplyProgress } from "../../apply/index.js";
-import { syncDirectory, writeChunks, type Logger } from "../../platform/base/index.js";
+import { syncPathAsync, writeChunks, type Logger } from "../../platform/base/index.js";
 import type { JobPool, OutgoingSnapshot, SnapshotClient } from "../../jobs/index.js";
 import { formatV2Store, memberIdText, parseConfState, parseMember } from "../../state/membership/index.js";
 import type { Histogram, Registry } from "../../platform/metrics/index.js";
@@ -133,7 +133,7 @@ export class SnapshotFiles implements MemberSnapshots {
       this.#saves.observe((performance.now() - startMs) / 1000);
       await this.#check(temporary, size, { index, term });
       await rename(temporary, path);
-      await syncDirectory(directory);
+      await syncPathAsync(directory);
       return size;
     } catch (error) {
       await removeLargeFile(temporary);
@@ -210,7 +210,7 @@ export async function writeFlushed(path: string, bytes: SnapshotBytes, syncs?: H
 /** Creates member/snap if it is missing, and syncs its parent so that it survives a power failure. */
 export async function makeSnapDir(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 });
-  if (made !== undefined) await syncDirectory(dirname(path));
+  if (made !== undefined) await syncPathAsync(dirname(path));
 }
 
 function openSnapshotOf(file: OutgoingSnapshot): OpenSnapshot | Error {

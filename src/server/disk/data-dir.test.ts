@@ -34,10 +34,10 @@ afterEach(() => rmSync(root, { recursive: true }));
 const dataDir = (): string => join(root, "default.etcd");
 
 /** Prepares the data directory as startup does, except for adoption. */
-function hold(walDir = "", directory = dataDir()): HeldDataDir & { readonly fresh: boolean } {
+async function hold(walDir = "", directory = dataDir()): Promise<HeldDataDir & { readonly fresh: boolean }> {
   const held = holdDataDir({ dataDir: directory, walDir }, silentLogger);
   try {
-    recoverDataDir(held, silentLogger);
+    await recoverDataDir(held, silentLogger);
     return { ...held, fresh: needsBootstrap(held.paths) };
   } catch (error) {
     held.release();
@@ -56,41 +56,44 @@ function writeDb(): void {
   writeFileSync(dbPath, "db");
 }
 
-test("creates a new directory with mode 0700 and reports it as fresh", () => {
-  const held = hold();
+test("creates a new directory with mode 0700 and reports it as fresh", async () => {
+  const held = await hold();
   assert.ok(held.fresh);
   assert.equal(statSync(dataDir()).mode & 0o777, 0o700);
   assert.equal(statSync(held.paths.memberDir).mode & 0o777, 0o700);
   held.release();
 });
 
-test("a directory with both WAL and database is not fresh; one with only either is rejected and left unchanged", () => {
+test("a directory with both WAL and database is not fresh; one with only either is rejected and left unchanged", async () => {
   writeWal();
-  assert.throws(hold, (error) => error instanceof DataDirError && /incomplete.*db is missing/s.test(error.message));
+  await assert.rejects(
+    hold(),
+    (error) => error instanceof DataDirError && /incomplete.*db is missing/s.test(error.message),
+  );
   assert.ok(existsSync(join(memberPaths(dataDir(), "").walDir, "0000000000000001-00000001.seg")));
   writeDb();
-  const held = hold();
+  const held = await hold();
   assert.ok(!held.fresh);
   held.release();
   rmSync(memberPaths(dataDir(), "").walDir, { recursive: true });
-  assert.throws(hold, /incomplete.*the WAL in .*wal is missing/s);
+  await assert.rejects(hold(), /incomplete.*the WAL in .*wal is missing/s);
 });
 
-test("rejects a second process, even if it shares only the WAL directory", () => {
+test("rejects a second process, even if it shares only the WAL directory", async () => {
   const walDir = join(root, "wal");
-  const held = hold(walDir);
-  assert.throws(() => hold(walDir), /in use by another process/);
-  assert.throws(() => hold(walDir, join(root, "other")), /in use by another process/);
+  const held = await hold(walDir);
+  await assert.rejects(hold(walDir), /in use by another process/);
+  await assert.rejects(hold(walDir, join(root, "other")), /in use by another process/);
   held.release();
-  hold(walDir, join(root, "other")).release();
+  (await hold(walDir, join(root, "other"))).release();
 });
 
-test("restarts an interrupted bootstrap, but never a completed one", () => {
-  const held = hold();
+test("restarts an interrupted bootstrap, but never a completed one", async () => {
+  const held = await hold();
   beginBootstrap(held.paths);
   writeDb();
   held.release();
-  const again = hold();
+  const again = await hold();
   assert.ok(again.fresh);
   assert.ok(!existsSync(again.paths.dbPath));
   beginBootstrap(again.paths);
@@ -98,68 +101,68 @@ test("restarts an interrupted bootstrap, but never a completed one", () => {
   writeWal();
   endBootstrap(again.paths);
   again.release();
-  const done = hold();
+  const done = await hold();
   assert.ok(!done.fresh);
   done.release();
 });
 
-test("an interrupted bootstrap does not delete the WAL in a different --wal-dir", () => {
-  const held = hold();
+test("an interrupted bootstrap does not delete the WAL in a different --wal-dir", async () => {
+  const held = await hold();
   beginBootstrap(held.paths);
   held.release();
   const other = join(root, "other-wal");
   writeWal(other);
-  assert.throws(() => hold(other), /the first start .* was interrupted/);
+  await assert.rejects(hold(other), /the first start .* was interrupted/);
   assert.ok(existsSync(join(other, "0000000000000001-00000001.seg")));
 });
 
-test("a WAL of etcd is never bootstrapped over, even after an interrupted bootstrap", () => {
-  const first = hold();
+test("a WAL of etcd is never bootstrapped over, even after an interrupted bootstrap", async () => {
+  const first = await hold();
   beginBootstrap(first.paths);
   first.release();
   const segment = join(first.paths.walDir, "0000000000000000-0000000000000000.wal");
   mkdirSync(first.paths.walDir);
   writeFileSync(segment, "log");
-  assert.throws(hold, /incomplete.*db is missing/s);
+  await assert.rejects(hold(), /incomplete.*db is missing/s);
   writeDb();
-  assert.throws(hold, /holds a WAL of etcd/);
+  await assert.rejects(hold(), /holds a WAL of etcd/);
   assert.ok(existsSync(segment) && existsSync(first.paths.dbPath));
 });
 
-test("a wrong or missing --wal-dir is rejected with the WAL's location", () => {
+test("a wrong or missing --wal-dir is rejected with the WAL's location", async () => {
   const [inside, outside] = [memberPaths(dataDir(), "").walDir, join(root, "wal")];
   writeDb();
   writeWal();
-  assert.throws(() => hold(outside), { message: new RegExp(`is in ${inside}, not in ${outside}. Start without`) });
+  await assert.rejects(hold(outside), { message: new RegExp(`is in ${inside}, not in ${outside}. Start without`) });
   rmSync(inside, { recursive: true });
   writeWal(outside);
   noteWalDir(memberPaths(dataDir(), outside));
-  assert.throws(hold, { message: new RegExp(`Start with --wal-dir ${outside},`) });
+  await assert.rejects(hold(), { message: new RegExp(`Start with --wal-dir ${outside},`) });
   rmSync(outside, { recursive: true });
-  assert.throws(hold, { message: new RegExp(`it was last in ${outside}`) });
+  await assert.rejects(hold(), { message: new RegExp(`it was last in ${outside}`) });
 });
 
-test("--wal-dir may name member/wal", () => {
+test("--wal-dir may name member/wal", async () => {
   writeDb();
   writeWal();
-  const held = hold(memberPaths(dataDir(), "").walDir);
+  const held = await hold(memberPaths(dataDir(), "").walDir);
   assert.ok(!held.fresh);
   held.release();
 });
 
-test("rejects the remains of a restore that an earlier build did not finish", () => {
+test("rejects the remains of a restore that an earlier build did not finish", async () => {
   mkdirSync(join(dataDir(), ".making", "member"), { recursive: true });
-  assert.throws(hold, /a restore or conversion into .* was interrupted/);
+  await assert.rejects(hold(), /a restore or conversion into .* was interrupted/);
 });
 
-test("reports a file in place of any directory and a directory in place of any file, and creates nothing", () => {
+test("reports a file in place of any directory and a directory in place of any file, and creates nothing", async () => {
   const { memberDir, walDir, dbPath, snapDir, lockFile } = memberPaths(dataDir(), "");
   const elsewhere = join(root, "wal");
   for (const dir of [dataDir(), memberDir, walDir, snapDir, elsewhere]) {
     if (dir !== dataDir() && dir !== elsewhere) mkdirSync(memberDir, { recursive: true });
     rmSync(dir, { recursive: true, force: true });
     writeFileSync(dir, "");
-    assert.throws(() => hold(dir === elsewhere ? elsewhere : ""), /is not a directory/, dir);
+    await assert.rejects(hold(dir === elsewhere ? elsewhere : ""), /is not a directory/, dir);
     assert.ok(!existsSync(lockFile));
     rmSync(dir);
     rmSync(dataDir(), { recursive: true, force: true });
@@ -168,7 +171,7 @@ test("reports a file in place of any directory and a directory in place of any f
   writeDb();
   for (const file of [lockFile, `${dbPath}-lock`, `${dbPath}.pair`, join(walDir, "0000000000000009-00000000.seg")]) {
     mkdirSync(file);
-    assert.throws(() => hold(), /is not a file/, file);
+    await assert.rejects(hold(), /is not a file/, file);
     rmSync(file, { recursive: true });
   }
 });
@@ -182,8 +185,8 @@ test("logs etcd's permission warning, with the mode, for a directory that other 
   assert.match(JSON.stringify(warnings), /exist, but the permission is ..drwxr-x--x../);
 });
 
-test("checkPairId accepts the WAL's own database and rejects any other", () => {
-  const held = hold();
+test("checkPairId accepts the WAL's own database and rejects any other", async () => {
+  const held = await hold();
   const { paths } = held;
   mkdirSync(paths.snapDir, { recursive: true });
   const id = Uint8Array.from({ length: 16 }, (_, i) => 200 + i);
@@ -206,15 +209,15 @@ test("checkPairId accepts the WAL's own database and rejects any other", () => {
   held.release();
 });
 
-test("a repair replaces the corrupt database without leaving its path vacant, and continues only with the same WAL", () => {
+test("a repair replaces the corrupt database without leaving its path vacant, and continues only with the same WAL", async () => {
   writeWal();
   writeDb();
   const id = new Uint8Array(16).fill(7);
-  const first = hold();
+  const first = await hold();
   beginRepair(first.paths, id);
   first.release();
   assert.equal(fileFormatOf(first.paths.dbPath), "lmdb");
-  const held = hold();
+  const held = await hold();
   assert.ok(!held.fresh);
   checkPairId(held.paths, id);
   assert.throws(() => checkPairId(held.paths, new Uint8Array(16)), DataDirError);
@@ -223,33 +226,33 @@ test("a repair replaces the corrupt database without leaving its path vacant, an
   held.release();
   checkPairId(held.paths, id);
   rmSync(held.paths.dbPath, { recursive: true });
-  assert.throws(hold, /incomplete.*db is missing/s);
+  await assert.rejects(hold(), /incomplete.*db is missing/s);
 });
 
-test("a repair that an earlier build began by deleting the database is resumed", () => {
+test("a repair that an earlier build began by deleting the database is resumed", async () => {
   writeWal();
   writeDb();
-  const first = hold();
+  const first = await hold();
   beginRepair(first.paths, new Uint8Array(16));
   first.release();
   rmSync(first.paths.dbPath);
   mkdirSync(first.paths.legacyDbDir);
   writeFileSync(join(first.paths.legacyDbDir, "lock.mdb"), "");
-  const held = hold();
+  const held = await hold();
   assert.ok(!held.fresh && !existsSync(held.paths.legacyDbDir));
   held.release();
 });
 
-test("a WAL that has lost entries is rejected permanently; once set aside, the directory is fresh and must rejoin", () => {
+test("a WAL that has lost entries is rejected permanently; once set aside, the directory is fresh and must rejoin", async () => {
   writeWal();
   writeDb();
-  const held = hold();
+  const held = await hold();
   checkNotMarkedLost(held.paths);
   markLost(held.paths);
   assert.throws(() => checkNotMarkedLost(held.paths), LogLossError);
   held.release();
   setAside(held.paths);
-  const renewed = hold();
+  const renewed = await hold();
   assert.ok(renewed.fresh && existsSync(renewed.paths.rejoinMark));
   assert.ok(existsSync(join(`${renewed.paths.memberDir}.lost`, "snap", "db")));
   beginBootstrap(renewed.paths);
@@ -258,14 +261,14 @@ test("a WAL that has lost entries is rejected permanently; once set aside, the d
   renewed.release();
 });
 
-test("setAside removes the member's external WAL last, and never another member's WAL", () => {
+test("setAside removes the member's external WAL last, and never another member's WAL", async () => {
   const walDir = join(root, "wal");
   const segment = join(walDir, "0000000000000001-00000001.seg");
   const paths = memberPaths(dataDir(), walDir);
   writeWal(walDir);
   mkdirSync(dataDir());
   assert.throws(() => setAside(paths), /ENOENT/, "there is nothing to move");
-  assert.throws(() => hold(walDir), /incomplete.*db is missing/s);
+  await assert.rejects(hold(walDir), /incomplete.*db is missing/s);
   writeDb();
   setAside(paths);
   assert.ok(!existsSync(segment));
@@ -273,8 +276,8 @@ test("setAside removes the member's external WAL last, and never another member'
   writeWal(walDir);
   const other = join(root, "other-wal");
   writeWal(other);
-  assert.throws(() => hold(other), /incomplete.*db is missing/s);
-  const held = hold(walDir);
+  await assert.rejects(hold(other), /incomplete.*db is missing/s);
+  const held = await hold(walDir);
   assert.ok(held.fresh && !existsSync(segment));
   held.release();
 });
@@ -282,18 +285,18 @@ test("setAside removes the member's external WAL last, and never another member'
 /** What a power loss can leave of a small file that was being written. */
 const tornContents = ["", "\0".repeat(32)];
 
-test("a torn bootstrap mark restarts the bootstrap, but deletes no WAL in a --wal-dir", () => {
+test("a torn bootstrap mark restarts the bootstrap, but deletes no WAL in a --wal-dir", async () => {
   const other = join(root, "other-wal");
   writeWal(other);
   for (const content of tornContents) {
-    const first = hold();
+    const first = await hold();
     writeFileSync(first.paths.bootstrapMark, content);
     first.release();
-    assert.throws(() => hold(other), /the first start .* was interrupted/);
+    await assert.rejects(hold(other), /the first start .* was interrupted/);
     assert.ok(existsSync(join(other, "0000000000000001-00000001.seg")));
     writeWal();
     for (const walDir of [join(root, "empty-wal"), ""]) {
-      const again = hold(walDir);
+      const again = await hold(walDir);
       assert.ok(again.fresh);
       again.release();
     }
@@ -313,15 +316,15 @@ test("after a torn repair mark, the pair file still decides which WAL is accepte
   }
 });
 
-test("a torn note of the WAL's directory does not hide that the WAL is missing", () => {
+test("a torn note of the WAL's directory does not hide that the WAL is missing", async () => {
   writeDb();
   for (const content of tornContents) {
     writeFileSync(memberPaths(dataDir(), "").walDirNote, content);
-    assert.throws(hold, /incomplete.*the WAL in \S*wal is missing/s);
+    await assert.rejects(hold(), /incomplete.*the WAL in \S*wal is missing/s);
   }
 });
 
-test("a corrupt switch marker is reported, and no staged file is removed", () => {
+test("a corrupt switch marker is reported, and no staged file is removed", async () => {
   writeWal();
   writeDb();
   const { snapDir, switchMark } = memberPaths(dataDir(), "");
@@ -329,7 +332,10 @@ test("a corrupt switch marker is reported, and no staged file is removed", () =>
   mkdirSync(staging);
   for (const content of [...tornContents, '{"staging":".staging-0123abcd"']) {
     writeFileSync(switchMark, content);
-    assert.throws(hold, (error) => error instanceof DataDirError && error.message.includes(`${switchMark} is corrupt`));
+    await assert.rejects(
+      hold(),
+      (error) => error instanceof DataDirError && error.message.includes(`${switchMark} is corrupt`),
+    );
     assert.ok(existsSync(staging) && existsSync(switchMark));
   }
 });

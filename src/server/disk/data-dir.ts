@@ -89,9 +89,9 @@ function writablePaths(paths: MemberPaths): PathsToCheck {
 }
 
 /** Cleans up after interrupted tools and failed starts of etcd, and migrates the old layout. Throws DataDirError. */
-export function recoverDataDir({ paths }: HeldDataDir, logger: Logger): void {
+export async function recoverDataDir({ paths }: HeldDataDir, logger: Logger): Promise<void> {
   checkNotUnfinished(paths);
-  syncInheritedFiles(paths);
+  await syncInheritedFiles(paths);
   finishSwitch(paths);
   if (hasUnusedEtcdDatabase(paths)) {
     lockEtcdDatabase(paths).release();

@@ -5,7 +5,7 @@
  */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { syncDirectory } from "../../platform/base/index.js";
+import { syncPathAsync } from "../../platform/base/index.js";
 
 export class LowDiskMark {
   readonly #path: string;
@@ -27,7 +27,7 @@ export class LowDiskMark {
       if (isSet) writeFileSync(this.#path, "");
       else rmSync(this.#path, { force: true });
       // Heartbeats must not wait for the disk.
-      syncDirectory(dirname(this.#path)).catch(() => {});
+      syncPathAsync(dirname(this.#path)).catch(() => {});
     } catch {
       // The disk is full or failing. The code that writes the member's data will report that.
     }

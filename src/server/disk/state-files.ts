@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { rename, rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import { syncDirectory } from "../../platform/base/index.js";
+import { syncPathAsync } from "../../platform/base/index.js";
 
 export interface StateFiles {
   /** Throws the system's error, such as ENOENT. */
@@ -18,6 +18,6 @@ export const systemFiles: StateFiles = {
     await rm(`${path}.tmp`, { force: true });
     await writeFile(`${path}.tmp`, content, { mode: 0o600, flush: true });
     await rename(`${path}.tmp`, path);
-    await syncDirectory(dirname(path));
+    await syncPathAsync(dirname(path));
   },
 };

@@ -74,7 +74,7 @@ export async function convertInPlace({
   if (!existsSync(paths.walDir)) checkDataDirComplete(paths);
   const held = holdDataDir(from, silentLogger);
   try {
-    recoverDataDir(held, silentLogger);
+    await recoverDataDir(held, silentLogger);
     const { kind } = classifyDataDir(paths);
     if (kind === "etcd-member") return format === "etcd" ? null : await switchFromEtcd(held, { onProgress }, policy);
     // A start script may convert before every start, and only a start can finish these.

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { copyDatabase, GrpcClient } from "../../client/index.js";
 import type { JobPool } from "../../jobs/index.js";
-import { syncDirectory } from "../../platform/base/index.js";
+import { syncPathAsync } from "../../platform/base/index.js";
 import { resolveHost } from "../../platform/native/index.js";
 import { memberClientOptions } from "../../platform/tls/index.js";
 import type { SnapshotMark } from "../../proto/index.js";
@@ -69,7 +69,7 @@ export class FileDownloads implements SnapshotDownloads {
       check(mark);
       await jobs.checkSnapshot(temporary, { index, term });
       await rename(temporary, snapshotPath(snapDir, index));
-      await syncDirectory(snapDir);
+      await syncPathAsync(snapDir);
       return mark;
     } finally {
       client.close();
