@@ -161,7 +161,7 @@ export class Deployment {
       const errors = history.calls.flatMap(({ error }) => error ?? []).slice(0, 1);
       const losses = [
         ...errors,
-        ...history.lostLeases,
+        ...history.lostLeases.map(({ reason }) => reason),
         ...history.endedWatches.map(({ reason }) => `a watch ended: ${reason}`),
       ];
       return [...losses, ...(hasLock ? [] : ["the lock is gone"])].map((loss) => `${clientName(client)}: ${loss}`);

@@ -21,7 +21,7 @@ export interface History {
   /** The events of the watches, by revision. */
   readonly events: Map<number, { readonly key: string; readonly atMs: number }>;
   readonly endedWatches: { readonly key: string; readonly atMs: number; readonly reason: string }[];
-  readonly lostLeases: string[];
+  readonly lostLeases: { readonly atMs: number; readonly reason: string }[];
 }
 
 /** An acknowledged write to a watched key. */
@@ -64,6 +64,8 @@ export interface Outcome extends Readonly<Record<Measure, number>> {
   readonly calls: number;
   /** The ended watches, with the time since the first fault. */
   readonly watchEnds: readonly { readonly afterMs: number; readonly reason: string }[];
+  /** The time from the first fault until the client first gave up on a lease, or null. */
+  readonly leaseLostAfterMs: number | null;
   /** The distinct errors of the calls and leases. */
   readonly errors: readonly string[];
 }
@@ -112,6 +114,9 @@ export function outcomeOf(history: History, period: Period, busyKey: string, has
     skippedEvents: writes.filter(isSkipped).length,
     watchDelayMs: Math.round(Math.max(0, ...writes.map(delayMs))),
     watchEnds: endedWatches.map(({ atMs, reason }) => ({ afterMs: Math.round(atMs - startMs), reason })),
-    errors: [...new Set([...failed.map(({ error = "timed out" }) => error), ...lostLeases])],
+    leaseLostAfterMs: lostLeases[0] === undefined ? null : Math.round(lostLeases[0].atMs - startMs),
+    errors: [
+      ...new Set([...failed.map(({ error = "timed out" }) => error), ...lostLeases.map(({ reason }) => reason)]),
+    ],
   };
 }

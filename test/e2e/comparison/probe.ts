@@ -88,6 +88,6 @@ export class Probe {
     else if (kind === "failed") call!.error = detail;
     else if (kind === "event" && !events.has(Number(detail))) events.set(Number(detail), { key: subject, atMs });
     else if (kind === "ended") endedWatches.push({ key: subject, atMs, reason: detail });
-    else if (kind === "lost") lostLeases.push(`${subject} ${detail}`);
+    else if (kind === "lost") lostLeases.push({ atMs, reason: `${subject} ${detail}` });
   }
 }

@@ -204,6 +204,42 @@ test("a lost lease is allowed only if the leader had no quorum for almost as lon
   assert.equal(lost(6000, { pinned }, 1), "undecided");
 });
 
+test("a client of the gRPC proxy may give up its lock only while the proxy's member is an isolated leader", () => {
+  const partition: ScheduledFault = { kind: "full partition", member: 0, startMs: 0, durationMs: 5000 };
+  const client: ClientPlan = { library: "clientv3", proxy: "grpc-proxy", members: [0] };
+  const lost = (afterMs: number, given: Comparison = {}): string => {
+    const ours = { ...measure({ lostLeases: [{ atMs: period.startMs + afterMs, reason: "" }] }), lostLocks: 1 };
+    return kindOf(compare(ours, {}, { client, faults: [partition], ...given }));
+  };
+  assert.deepEqual([lost(3000), lost(4000), lost(6000), lost(6100)], ["undecided", "passed", "passed", "undecided"]);
+  for (const given of [
+    { client: { ...client, members: [0, 1, 2] } },
+    { client: { library: "clientv3", members: [0] } },
+    { faults: [{ ...partition, member: 1 }] },
+    { faults: [{ ...partition, kind: "partial partition" }] },
+    { faults: [partition, pause] },
+    { faults: [{ kind: "burst", member: 0, ...timing }, partition] },
+  ] satisfies Comparison[])
+    assert.equal(lost(5000, given), "undecided");
+  assert.equal(kindOf(compare({ lostLocks: 1 }, {}, { client, faults: [partition] })), "undecided");
+});
+
+test("a restart during a fault may cost a lock only if the outage outlasts the lease, but not etcd's outage", () => {
+  const restart: ScheduledFault = { kind: "restart", signal: "SIGTERM", member: 0, ...timing };
+  const slow: ScheduledFault = { kind: "slow disk", syncMs: 1000, member: 0, ...timing };
+  const lost = (outageMs: number, given: Comparison = {}): string =>
+    kindOf(
+      compare({ lostLeases: 1, lostLocks: 1, outageMs }, { outageMs: 9000 }, { faults: [restart, slow], ...given }),
+    );
+  assert.deepEqual([lost(6000), lost(7000), lost(9100)], ["undecided", "passed", "undecided"]);
+  for (const given of [
+    { faults: [restart] },
+    { faults: [{ ...restart, signal: "SIGKILL" }, slow] },
+    { client: { library: "clientv3", members: [0, 1, 2] } },
+  ] satisfies Comparison[])
+    assert.equal(lost(7000, given), "undecided");
+});
+
 test("a lost lock is allowed only if the client's only member was cut off for a whole TTL, and a disk stalled", () => {
   const stall: ScheduledFault = { kind: "stall", files: "wal", member: 1, ...timing };
   const lost = (fault: ScheduledFault, members = [0]): string =>

@@ -76,6 +76,19 @@ function withoutQuorumMs({ schedule: { faults, leader }, client, etcd }: Case, {
   return Math.min(...outcomes.map(({ outageMs }) => outageMs));
 }
 
+/**
+ * Returns whether a client of etcd's gRPC proxy gave up on its lease while the proxy's only member was an isolated
+ * leader. The proxy can pass on only every second renewal, so its client may have less than a third of the TTL left
+ * when a fault starts. The client notices the end of the TTL up to a second late.
+ */
+function isProxyLeaseLostInIsolation({ schedule: { faults, leader }, client, ours }: Case): boolean {
+  const [first, ...others] = faults;
+  if (first?.kind !== "full partition" || first.member !== leader || others.some(costsVote)) return false;
+  const lostMs = ours.leaseLostAfterMs ?? Infinity;
+  const isPinned = client.proxy === "grpc-proxy" && client.members.every((member) => member === leader);
+  return isPinned && lostMs >= leaseTtlMs / 3 && lostMs <= first.durationMs + 1000;
+}
+
 /** Returns whether a fault keeps every renewal of a client from the cluster for a whole TTL, on either server. */
 function isCutOffForTtl({ schedule, client: { members } }: Case): boolean {
   return schedule.faults.some(
@@ -86,7 +99,7 @@ function isCutOffForTtl({ schedule, client: { members } }: Case): boolean {
   );
 }
 
-/** Returns whether the gateway's member is the client's only one, and has another fault while it shuts down. */
+/** Returns whether m0, the gateway's member, is the client's only one, and has another fault while it shuts down. */
 function isShutdownDuringFault({ schedule: { faults }, client: { members } }: Case): boolean {
   const own = faults.filter(({ kind, member }) => member === 0 && kind !== "burst");
   const hasShutdown = own.some((fault) => fault.kind === "restart" && fault.signal === "SIGTERM");
@@ -120,6 +133,9 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     found.measure === "lostLeases" &&
     found.ours.lostLocks <= found.etcd.lostLocks &&
     withoutQuorumMs(found, etcd) >= (2 / 3) * leaseTtlMs - 1500,
+  // The client stops renewing, so its lock expires too.
+  "a leader without a quorum does not confirm the gRPC proxy's renewals": (found) =>
+    ["lostLeases", "lostLocks"].includes(found.measure) && isProxyLeaseLostInIsolation(found),
   // Such a lease is due to expire. It survives on etcd if the stall causes an election, which restarts its TTL.
   "a disk stall does not extend a lease that has not been renewed": (found) =>
     ["lostLeases", "lostLocks"].includes(found.measure) &&
@@ -159,6 +175,12 @@ const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean
     if (measure === "failedCalls") return found.etcd.failedCalls > 0 && ours.failedCalls <= gateway.failedCalls;
     return measure === "outageMs" && ours.outageMs <= gateway.outageMs;
   },
+  // etcd renews for another 7 s. The outage must be long enough to end a lease, and no longer than on etcd.
+  "a keepalive stream does not delay a shutdown": (found) =>
+    ["lostLeases", "lostLocks"].includes(found.measure) &&
+    isShutdownDuringFault(found) &&
+    found.ours.outageMs >= (2 / 3) * leaseTtlMs &&
+    found.ours.outageMs <= found.etcd.outageMs,
 };
 
 export const exceptionNames = Object.keys(exceptions);
