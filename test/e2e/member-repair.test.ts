@@ -135,6 +135,8 @@ describe("a member that has lost its WAL", () => {
     const rejoined = member.launch(ours, all, "new", ["--rejoin-after-loss"]);
     await rejoined.ready();
     await disableAuth();
+    // Another member acknowledged that change, and this one may not have applied it yet.
+    await member.callWithRetry("Maintenance/Status");
     assert.notEqual(await member.id(), id);
     const isVoter = (): Promise<boolean> => member.put("c", "written afterwards").then(Boolean, () => false);
     await until(isVoter, "the new member is a voter");
