@@ -33,6 +33,12 @@ if is_sandboxed; then
   elif [ "$status" != 0 ] && [ "$(try_node --jitless)" = 0 ]; then
     echo "etcd: the host forbids executable memory, which Node.js needs. Allow it (MemoryDenyWriteExecute=no in a systemd unit, or execmem in the SELinux policy)" >&2
     exit 1
+  elif [ "$status" != 0 ]; then
+    case $(ulimit -c 0 && "$node" -e 0 2>&1) in *uv_thread_create*)
+      echo "etcd: the host does not let Node.js start a thread. Allow clone3 in the container's seccomp profile, which Docker does from 20.10.10 on, or raise TasksMax" >&2
+      exit 1
+      ;;
+    esac
   fi
 fi
 

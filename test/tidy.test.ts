@@ -218,7 +218,8 @@ const examples: Readonly<Record<string, Example>> = {
     bad: [
       file("src/low/a.test.ts", 'Number(process.env["SEED"] ?? 1)'),
       file("test/a.ts", 'etcd.includes("/dist/")'),
-      file("test/a.ts", "const { SEED, LONG } = process.env;"),
+      file("test/a.ts", "const { SEED } = process.env;"),
+      file("test/a.ts", 'process.env["LONG"] === "1"'),
       file("test/a.ts", 'join(packageRoot, "dist", "bin", "etcdctl")'),
     ],
     good: [file("test/a.ts", "const { SEEDS } = process.env; chooseSeed(7);")],

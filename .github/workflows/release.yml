@@ -1,5 +1,5 @@
 # Builds and tests the artifacts of a release (docs/internals/releases.md), and keeps them with the run.
-# It publishes nothing, and fails unless the sources have passed the qualification (docs/qualification.md).
+# It publishes nothing, and fails unless the sources have passed the qualification (docs/internals/qualification.md).
 name: Release
 
 on:

@@ -15,12 +15,9 @@ import { drawCurves, drawLatencies, type Curve } from "./plot.js";
 import { measureContent, type ContentRun } from "./content.js";
 import { buildPrograms, programPath, toolVersion } from "./programs.js";
 import { contentRows, noiseWarningOf, serverRows, table, goalRows, walRows, type Rows } from "./report.js";
-import { measureLowerBound } from "./lower-bound.js";
 import { isFirstMinute, runSuites, serverOrder, type RunEnvironment } from "./scenario-runs.js";
 import { scenarioTables } from "./scenario-tables.js";
-import type { Scenario } from "./scenarios.js";
 import { hasConditions, planOf, selectionsOf, type Plan } from "./selection.js";
-import { medianLatency, type Latency } from "./statistics.js";
 import { Server } from "./server.js";
 import { ServerCluster } from "./server-cluster.js";
 import { findImplementations, type SystemUnderTest } from "./system-under-test.js";
@@ -115,11 +112,7 @@ function printHeader(options: BenchOptions, machine: Machine, h2load: string | n
 
 /** Returns the Rust programs that the plans need. Each takes long to link. */
 function programsOf(plans: readonly Plan[]): string[] {
-  return [
-    "load",
-    ...(plans.some(({ others }) => others.includes("wal")) ? ["wal_bench"] : []),
-    ...(plans.some(({ bounded }) => bounded.length > 0) ? ["lower_bound"] : []),
-  ];
+  return ["load", ...(plans.some(({ others }) => others.includes("wal")) ? ["wal_bench"] : [])];
 }
 
 /** Runs the comparison, prints the results, and returns them. */
@@ -134,7 +127,6 @@ export async function compare(options: BenchOptions, selections = selectionsOf(o
   const environment = { implementations, options, tools: { load, h2load: h2load !== null, dir }, progress };
   const found: Measurements = {
     runs: [],
-    lowerBounds: new Map(),
     content: { ours: [], etcd: [] },
     wal: [],
     workloadSummaries: [],
@@ -157,7 +149,6 @@ export async function compare(options: BenchOptions, selections = selectionsOf(o
 interface Measurements {
   /** The runs of each plan's scenarios. */
   readonly runs: RunsByServer[];
-  readonly lowerBounds: Map<Scenario, Latency[]>;
   readonly content: Readonly<Record<ServerKind, ContentRun[]>>;
   readonly wal: WalRun[];
   readonly workloadSummaries: WorkloadSummary[];
@@ -166,7 +157,7 @@ interface Measurements {
 
 /** Takes one run's measurements that are neither scenarios nor workloads. */
 async function measureOthers(
-  { members, bounded, others }: Plan,
+  { others }: Plan,
   runIndex: number,
   { implementations, options, tools }: RunEnvironment,
   found: Measurements,
@@ -178,11 +169,6 @@ async function measureOthers(
   for (const serverKind of others.includes("content") ? serverOrder(runIndex, options) : []) {
     progress(`${serverKind}: startup time and memory`);
     found.content[serverKind].push(await measureContent(implementations[serverKind], options, tools));
-  }
-  for (const scenario of bounded) {
-    progress(`lower bound: ${scenario.title}`);
-    const bound = await measureLowerBound(programPath("lower_bound"), scenario, members, options);
-    found.lowerBounds.set(scenario, [...(found.lowerBounds.get(scenario) ?? []), bound]);
   }
 }
 
@@ -213,8 +199,8 @@ export interface Report {
 }
 
 function report(options: BenchOptions, machine: Machine, plans: readonly Plan[], found: Measurements): Report {
-  const { runs, lowerBounds, content, wal, workloadSummaries, curves } = found;
-  const byPlan = plans.map((plan, i) => summarize(plan, runs[i]!, lowerBounds));
+  const { runs, content, wal, workloadSummaries, curves } = found;
+  const byPlan = plans.map((plan, i) => summarize(plan, runs[i]!));
   const summaries = byPlan.flat();
   const servers = { ours: summarizeServer(runs[0]!.ours), etcd: summarizeServer(runs[0]!.etcd) };
   const contents = { ours: summarizeContent(content.ours), etcd: summarizeContent(content.etcd) };
@@ -275,11 +261,10 @@ function readingsOf(
 }
 
 function scenarioJson(summary: ScenarioSummary): object {
-  const { scenario, members, ours, etcd, lowerBounds } = summary;
+  const { scenario, members, ours, etcd } = summary;
   const quantities = ["rate", "cpu", "mean", "p50", "p99"] as const;
   const ratios = Object.fromEntries(quantities.map((quantity) => [quantity, ratiosToEtcd(summary, quantity)]));
-  const lowerBound = lowerBounds.length === 0 ? null : medianLatency(lowerBounds);
-  return { name: scenario.name, members, ours, etcd, ratios, lowerBound };
+  return { name: scenario.name, members, ours, etcd, ratios };
 }
 
 /** Rounds to five significant digits, which exceeds the precision of any measurement. */

@@ -4,6 +4,9 @@
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { unescape } from "node:querystring";
+import { grpcCodeNames, type GrpcCode } from "../../src/proto/errors/index.js";
+import { printable } from "../../src/tools/cli/index.js";
 import { type Histogram } from "hdr-histogram-js";
 import { base64, encodeMessage, frame } from "../../test/support/index.js";
 import { busySeconds, cpuSecondsOf, preciseCpuSeconds, processCpuSeconds } from "./machine.js";
@@ -31,6 +34,8 @@ export interface LoadResult {
   readonly succeededMin: number;
   readonly succeededMax: number;
   readonly failed: number;
+  /** The number of failed requests for each error, if the generator reports it. */
+  readonly errors?: readonly (readonly [error: string, count: number])[];
   /** The longest time in which a request was waiting and none succeeded, if the generator reports it. */
   readonly pauseMsMax?: number;
   /** User and system time of all server processes per completed request. */
@@ -76,6 +81,7 @@ interface LoadOutput {
   readonly seconds: number;
   readonly completed: number;
   readonly succeededTotal: number;
+  /** By status code and percent-encoded message, with a space between them. */
   readonly failed: Readonly<Record<string, number>>;
   readonly unfinished: number;
   readonly pauseMsMax: number;
@@ -85,6 +91,15 @@ interface LoadOutput {
 }
 
 const graceMs = 25_000;
+
+function errorsOf({ failed, unfinished }: LoadOutput): [error: string, count: number][] {
+  const errors = Object.entries(failed).map(([status, count]): [string, number] => {
+    const [code, ...words] = status.split(" ");
+    const name = grpcCodeNames[Number(code) as GrpcCode] ?? "the call ended without a valid status";
+    return [[name, printable(unescape(words.join(" ")))].filter(Boolean).join(": "), count];
+  });
+  return unfinished === 0 ? errors : [...errors, ["no response by the end of the scenario", unfinished]];
+}
 
 /** Runs our own generator. */
 export async function runLoad(program: string, target: Target, settings: LoadSettings): Promise<LoadResult> {
@@ -116,6 +131,7 @@ export async function runLoad(program: string, target: Target, settings: LoadSet
     succeededMin: printed.succeededTotal,
     succeededMax: printed.succeededTotal + unconfirmed,
     failed: unconfirmed,
+    errors: errorsOf(printed),
     pauseMsMax: printed.pauseMsMax,
     cpuUs: (preciseCpuSeconds(printed.threads, printed.serverCpuSeconds, target.pids.length) * 1e6) / printed.completed,
     generatorCpuUs: (printed.ownCpuSeconds * 1e6) / printed.completed,

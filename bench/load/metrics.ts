@@ -31,6 +31,12 @@ export class Metrics {
     return values.length === 0 ? Number.NaN : values.reduce((sum, value) => sum + value, 0);
   }
 
+  /** Returns the value of each series with this name, by the text of its labels. */
+  series(name: string): Map<string, number> {
+    const lines = this.#lines.filter((line) => nameOf(line) === name);
+    return new Map(lines.map((line) => [line.slice(name.length, line.lastIndexOf(" ")), valueOf(line)]));
+  }
+
   /** Returns the value of a label in the first series with this name. */
   label(name: string, label: string): string | undefined {
     return labelOf(this.#lines.find((line) => nameOf(line) === name) ?? "", label);

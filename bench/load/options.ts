@@ -1,6 +1,7 @@
 /** Command-line options of `npm run bench`. */
 import { tmpdir } from "node:os";
 import { parseArgs } from "node:util";
+import { compactionPeriodSeconds } from "./kubernetes/model.js";
 import { connectionFlagsOf, connectionOptions, connectionUsage, type ConnectionFlags } from "./running/flags.js";
 
 /** The parameter values that --tune combines. */
@@ -41,8 +42,12 @@ export interface BenchOptions {
   readonly quick: boolean;
   /** Measure the results of docs/benchmarks.md, or the parts that `only` or `all` selects, and print Markdown. */
   readonly page: boolean;
-  /** Run only the "kubernetes" workload. */
+  /** Find the number of Kubernetes nodes that the existing cluster carries, instead of running the scenarios. */
   readonly kubernetes: boolean;
+  /** The only number of nodes to check. */
+  readonly nodes: number | undefined;
+  /** The limits of each member, for members that do not report them. NaN if not given. */
+  readonly memberLimits: Readonly<Record<"quotaBytes" | "memoryBytes", number>>;
   /** Recommend settings for the existing cluster. Without one, run etcd-ts clusters with each combination in `grid`. */
   readonly tune: boolean;
   readonly grid: Grid;
@@ -76,6 +81,13 @@ const reportUsage = `  --tune            also saturate that cluster, and recomme
   --html FILE       also write the report as one self-contained HTML page with charts
   --compare FILE    compare with an earlier run, given as the page that its --html wrote`;
 
+const kubernetesUsage = `  --kubernetes      instead of the scenarios, find how many Kubernetes nodes that cluster carries, and what runs out
+                    first; it compacts the whole store, which requires --yes if the cluster holds other data;
+                    --seconds (default 30) and --warmup (default 5) then apply to each size
+  --nodes N         with --kubernetes, check only this number of nodes
+  --member-memory GIB, --member-quota GIB
+                    with --kubernetes, the memory and the quota of each member, if the members do not report them`;
+
 export const etcdBenchUsage = `etcd-bench --endpoints A,B,C [options]
 
 Loads a running etcd-ts or etcd cluster, and reports what it sustains and what limits it.
@@ -84,6 +96,7 @@ Loads a running etcd-ts or etcd cluster, and reports what it sustains and what l
   --yes             load the cluster even if it holds other data
 ${connectionUsage}
 ${reportUsage}
+${kubernetesUsage}
   --quick           a short run, as a smoke test; its results are not meaningful
   --only A,B        run only these scenarios
   --seconds S       measurement time per scenario (default 4)
@@ -106,10 +119,9 @@ export const usage = `npm run bench -- [options]
   --yes             load that cluster even if it holds other data
 ${connectionUsage}
 ${reportUsage}
+${kubernetesUsage}
   --tune            without --endpoints, run etcd-ts clusters over a grid of options (about 6 minutes); the default is
                     --heartbeats 100,300 --elections 500,1000,3000 --snapshot-counts 10000,100000
-  --kubernetes      instead, simulate a kube-apiserver's load for 1,000 nodes and more, until the server is too
-                    slow (one run, under 10 minutes)
   --large-store     instead, measure stores of gigabytes during maintenance; --large-store --help lists its options
   --page            measure the results of docs/benchmarks.md and print them as Markdown (about 45 minutes);
                     --only selects parts, and --all adds the detailed ones, which take hours
@@ -122,19 +134,19 @@ ${reportUsage}
   --seed N          random seed for the order of keys (default 1)
   --folder PATH     parent of the data directories, on the disk to measure (default: the temporary directory)
   --only A,B        run only these scenarios and workloads; "wal" is the WAL alone, "content" startup and memory
-  --all             also run the workloads: watches, leases, compaction, snapshot, kubernetes (15 minutes per run)
+  --all             also run the workloads: watches, leases, compaction, snapshot (15 minutes per run)
   --scale F         scale factor for the sizes of the workloads (default 1; with --quick 0.1)`;
 
 const defaults = { turns: 3, seconds: 4, warmup: 1, content: 100_000, scale: 1 };
 const page = { ...defaults, turns: 5, seconds: 2, warmup: 0.5 };
+const capacity = { ...defaults, seconds: 30, warmup: 5 };
 const quick = { turns: 1, seconds: 1.5, warmup: 0.5, content: 20_000, scale: 0.1 };
 
 /** Pairs of groups of options. No option of one group can be combined with an option of the other. */
 const conflicts: readonly (readonly [readonly string[], readonly string[]])[] = [
-  [["kubernetes"], ["only"]],
   [
     ["mutual-tls", "cold", "after-idle"],
-    ["kubernetes", "page", "all"],
+    ["page", "all"],
   ],
   [["cold"], ["after-idle"]],
   [["peer-rtt"], ["page"]],
@@ -148,17 +160,25 @@ const loadOptions = ["quick", "only", "seconds", "warmup", "keys", "value", "see
 
 /** Options that select a mode, in order of precedence, with the options that need the mode and the others that apply. */
 const modes = [
+  {
+    name: "kubernetes",
+    own: ["nodes", "member-memory", "member-quota"],
+    shared: ["endpoints", "yes", "html", "seconds", "warmup", ...Object.keys(connectionOptions)],
+  },
   { name: "endpoints", own: [...reportOptions, ...Object.keys(connectionOptions)], shared: ["tune", ...loadOptions] },
   { name: "tune", own: gridOptions, shared: ["quick", "scale", "seed", "folder", "peer-rtt"] },
 ];
 
 /** Throws if one of the given options would have no effect, or contradicts another. */
 function checkCombination(given: readonly string[]): void {
+  if (given.includes("kubernetes") && !given.includes("endpoints"))
+    throw new Error("--kubernetes requires --endpoints");
   const mode = modes.find(({ name }) => given.includes(name));
   for (const option of given) {
     if (mode?.name === option || mode?.own.includes(option) || mode?.shared.includes(option)) continue;
     const needed = modes.find(({ own }) => own.includes(option));
-    if (needed !== undefined && !given.includes("endpoints")) throw new Error(`--${option} requires --${needed.name}`);
+    if (needed !== undefined && (needed.name === "kubernetes" || !given.includes("endpoints")))
+      throw new Error(`--${option} requires --${needed.name}`);
     if (mode !== undefined) throw new Error(`--${option} does not apply to a run with --${mode.name}`);
   }
   for (const groups of conflicts) {
@@ -193,6 +213,9 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
       compare: text,
       page: { type: "boolean" },
       kubernetes: { type: "boolean" },
+      nodes: text,
+      "member-memory": text,
+      "member-quota": text,
       tune: { type: "boolean" },
       heartbeats: text,
       elections: text,
@@ -218,11 +241,17 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
   const members = integerOf("members", values.members, 1);
   if ("peer-rtt" in values && members === 1 && values.tune !== true)
     throw new Error("--peer-rtt requires --tune, or --members with at least 2");
-  const base = values.quick === true ? quick : values.page === true ? page : defaults;
+  const base = values.quick === true ? quick : values.page === true ? page : kubernetes ? capacity : defaults;
   const seconds = numberOf("seconds", values.seconds, base.seconds);
+  const warmup = numberOf("warmup", values.warmup, base.warmup);
+  // A longer load would keep more history than Kubernetes does.
+  if (kubernetes && seconds + warmup > compactionPeriodSeconds)
+    throw new Error(`--seconds and --warmup must not exceed ${compactionPeriodSeconds} together with --kubernetes`);
+  const bytesOf = (name: "member-memory" | "member-quota"): number =>
+    name in values ? numberOf(name, values[name], Number.NaN, " of GiB, such as 4 or 0.5") * 2 ** 30 : Number.NaN;
   return {
     members,
-    withClusters: !["members", "only", "kubernetes", "quick"].some((name) => name in values),
+    withClusters: !["members", "only", "quick"].some((name) => name in values),
     mutualTls: values["mutual-tls"] === true,
     peerRttMs: "peer-rtt" in values ? numberOf("peer-rtt", values["peer-rtt"], Number.NaN) : 0,
     oursOnly: values["ours-only"] === true,
@@ -237,22 +266,24 @@ export function readOptions(args: readonly string[]): BenchOptions | undefined {
     quick: values.quick === true,
     page: values.page === true,
     kubernetes,
+    nodes: "nodes" in values ? integerOf("nodes", values.nodes, Number.NaN) : undefined,
+    memberLimits: { quotaBytes: bytesOf("member-quota"), memoryBytes: bytesOf("member-memory") },
     tune: values.tune === true,
     grid: {
       heartbeats: numbersOf("heartbeats", values.heartbeats ?? "100,300"),
       elections: numbersOf("elections", values.elections ?? "500,1000,3000"),
       snapshotCounts: numbersOf("snapshot-counts", values["snapshot-counts"] ?? "10000,100000"),
     },
-    turns: integerOf("turns", values.turns, kubernetes ? 1 : base.turns),
+    turns: integerOf("turns", values.turns, base.turns),
     hasExplicitTurns: "turns" in values,
-    warmupMs: Math.round(numberOf("warmup", values.warmup, base.warmup) * 1000),
+    warmupMs: Math.round(warmup * 1000),
     measureMs: Math.round(seconds * 1000),
     contentPuts: numberOf("content", values.content, base.content),
     keys: integerOf("keys", values.keys, 500_000),
     valueBytes: integerOf("value", values.value, 256),
     seed: integerOf("seed", values.seed, 1),
     folder: values.folder ?? tmpdir(),
-    only: kubernetes ? ["kubernetes"] : (values.only?.split(",") ?? []),
+    only: values.only?.split(",") ?? [],
     all: values.all === true,
     scale: numberOf("scale", values.scale, base.scale),
   };
@@ -268,8 +299,9 @@ export function numbersOf(name: string, text: string): number[] {
   return text.split(",").map((each) => numberOf(name, each, Number.NaN));
 }
 
-export function numberOf(name: string, text: string | undefined, defaultValue: number): number {
+export function numberOf(name: string, text: string | undefined, defaultValue: number, unit = ""): number {
   const value = text === undefined ? defaultValue : Number(text);
-  if (!Number.isFinite(value) || value <= 0) throw new Error(`--${name}: ${text ?? ""} is not a positive number`);
+  if (!Number.isFinite(value) || value <= 0)
+    throw new Error(`--${name}: ${text ?? ""} is not a positive number${unit}`);
   return value;
 }

@@ -1,6 +1,6 @@
 /**
  * Draws SVG plots that compare two servers or two runs: latency percentiles, puts per second over time, and latency by
- * offered load and by Kubernetes cluster size.
+ * the size of a load.
  */
 import type { Histogram } from "hdr-histogram-js";
 import { median, percentileMs } from "./statistics.js";
@@ -20,6 +20,8 @@ const colors = ["#0b6fb8", "#c2571a"] as const;
 /** Percentiles that get a tick. The axis is logarithmic in the fraction of slower requests. */
 const ticks = [50, 90, 99, 99.9, 99.99];
 const stepsPerDecade = 24;
+/** Minimum distance between the labels of sizes. */
+const labelWidth = 50;
 
 export type Points = readonly (readonly [x: number, y: number])[];
 
@@ -35,11 +37,10 @@ type Scale = (value: number) => number;
 /** One data series of one server or cluster. */
 export interface Curve {
   /**
-   * The plot that the curve belongs to. Its axes are seconds and puts per second ("failover"), nodes and write p99 in
-   * ms ("kubernetes"), puts per second and latency in ms ("offered-load"), or minutes and the quantity in the title
-   * ("hour").
+   * The plot that the curve belongs to. Its axes are seconds and puts per second ("failover"), puts per second and
+   * latency in ms ("offered-load"), or minutes and the quantity in the title ("hour").
    */
-  readonly plot: "failover" | "kubernetes" | "offered-load" | "hour";
+  readonly plot: "failover" | "offered-load" | "hour";
   /** Curves with the same title share a panel. */
   readonly title: string;
   readonly serverKind: "ours" | "etcd";
@@ -57,9 +58,8 @@ const allRuns = (curves: readonly Curve[]): Series[] =>
 
 const panels: Readonly<Record<Curve["plot"], (curves: readonly Curve[]) => string>> = {
   failover: drawFailoverPanel,
-  kubernetes: (curves) => latencyPanel(curves[0]!.title, allRuns(curves), "nodes (x), write p99 (y)", 3),
   "offered-load": (curves) =>
-    latencyPanel(curves[0]!.title, allRuns(curves), "offered puts per second (x), latency (y)", 2),
+    latencyPanel(curves[0]!.title, allRuns(curves), "offered puts per second (x), latency (y)"),
   hour: drawSoakPanel,
 };
 
@@ -212,25 +212,32 @@ function mediansWithRanges(x: Scale, y: Scale): DrawSeries {
   };
 }
 
-/** Draws latency by the size of a load, labeling every `labelStep`th size. Both axes are logarithmic. */
-export function latencyPanel(title: string, series: readonly Series[], axisTitle: string, labelStep: number): string {
+/** Draws latency by the size of a load. Both axes are logarithmic. Points above `limitMs`, a dashed line, are red. */
+export function latencyPanel(title: string, series: readonly Series[], axisTitle: string, limitMs?: number): string {
   const points = series.flatMap((each) => each.points);
   // A short run may have no latency samples, so avoid the logarithm of 0.
   const height = (ms: number): number => Math.log10(Math.max(0.1, ms));
   const sizes = [...new Set(points.map(([size]) => size))].sort((a, b) => a - b);
   const [from, to] = [Math.log10(sizes[0]!), Math.log10(sizes.at(-1)!)];
-  const heights = points.map(([, ms]) => height(ms));
+  const heights = [...points.map(([, ms]) => ms), ...(limitMs === undefined ? [] : [limitMs])].map(height);
   const [low, high] = [Math.floor(Math.min(...heights)), Math.floor(Math.max(...heights)) + 1];
   const x = (size: number): number => ((Math.log10(size) - from) / (to - from || 1)) * inner.width;
   const y = (ms: number): number => inner.height * (1 - (height(ms) - low) / (high - low));
-  const labeled = sizes.filter((_, i) => (sizes.length - 1 - i) % labelStep === 0);
+  const labeled: number[] = [];
+  for (const size of sizes.toReversed())
+    if (labeled.length === 0 || x(labeled.at(-1)!) - x(size) >= labelWidth) labeled.push(size);
   const grid = [
     ...labeled.map((size) => verticalLine(x(size), inner.height, size.toLocaleString("en-US"))),
     ...Array.from({ length: high - low + 1 }, (_, i) =>
       horizontalLine(y(10 ** (low + i)), inner.width, powerOfMs(low + i)),
     ),
   ];
-  return frame(title, axisTitle, grid, series, mediansWithRanges(x, y));
+  if (limitMs !== undefined)
+    grid.push(`<path d="M0 ${y(limitMs).toFixed(1)}H${inner.width}" stroke="#444" stroke-dasharray="4"/>`);
+  const marks = points
+    .filter(([, ms]) => ms > (limitMs ?? Infinity))
+    .map(([size, ms]) => `<circle cx="${x(size).toFixed(1)}" cy="${y(ms).toFixed(1)}" r="5" fill="#b3261e"/>`);
+  return frame(title, axisTitle, grid, series, (...line) => mediansWithRanges(x, y)(...line) + marks.join(""));
 }
 
 /** Returns latencies in ms by percentile, up to the percentile with about ten requests above it. */
@@ -288,7 +295,10 @@ function verticalLine(x: number, height: number, label: string): string {
   );
 }
 
-const powerOfMs = (exponent: number): string => (exponent < 0 ? `${10 ** (exponent + 3)} µs` : `${10 ** exponent} ms`);
+function powerOfMs(exponent: number): string {
+  if (exponent < 0) return `${10 ** (exponent + 3)} µs`;
+  return exponent < 3 ? `${10 ** exponent} ms` : `${10 ** (exponent - 3)} s`;
+}
 
 function horizontalLine(y: number, width: number, label: string): string {
   const at = y.toFixed(1);

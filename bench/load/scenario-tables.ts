@@ -36,11 +36,6 @@ function cpuCells(summary: ScenarioSummary): string[] {
   return cells(summary, "cpu", summary.ours.cpuUs < 100 ? 1 : 0);
 }
 
-function lowerBoundCell({ lowerBounds }: ScenarioSummary, statistics: readonly ("mean" | "p50" | "p99")[]): string {
-  if (lowerBounds.length === 0) return "";
-  return statistics.map((name) => formatNumber(median(lowerBounds.map((run) => run[name])), 2)).join(", ");
-}
-
 /** Returns the row's label. It points out failed requests, because they do not count toward latency. */
 function labelOf(summary: ScenarioSummary): string {
   const { scenario, ours, etcd } = summary;
@@ -49,26 +44,24 @@ function labelOf(summary: ScenarioSummary): string {
 }
 
 function openLoopRows(summaries: readonly ScenarioSummary[]): Rows {
-  const head = ["p50, ms", "ratio", "p99, ms", "ratio", "CPU, µs/req", "ratio", "lower bound: p50, p99"];
+  const head = ["p50, ms", "ratio", "p99, ms", "ratio", "CPU, µs/req", "ratio"];
   const row = (summary: ScenarioSummary): string[] => [
     labelOf(summary),
     ...cells(summary, "p50", 2),
     ...cells(summary, "p99", 2),
     ...cpuCells(summary),
-    lowerBoundCell(summary, ["p50", "p99"]),
   ];
   return [["open loop, etcd-ts / etcd", ...head], ...summaries.map(row)];
 }
 
 function closedLoopRows(summaries: readonly ScenarioSummary[]): Rows {
-  const head = ["req/s", "ratio", "mean, ms", "ratio", "p99, ms", "CPU, µs/req", "ratio", "lower bound: mean"];
+  const head = ["req/s", "ratio", "mean, ms", "ratio", "p99, ms", "CPU, µs/req", "ratio"];
   const row = (summary: ScenarioSummary): string[] => [
     labelOf(summary),
     ...cells(summary, "rate", 0),
     ...cells(summary, "mean", 2),
     cells(summary, "p99", 1)[0]!,
     ...cpuCells(summary),
-    lowerBoundCell(summary, ["mean"]),
   ];
   return [["closed loop, etcd-ts / etcd", ...head], ...summaries.map(row)];
 }

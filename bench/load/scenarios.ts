@@ -177,7 +177,8 @@ export async function measureChecked(
   const before = await system.revision();
   const result = await measure(system, each, options, tools);
   const succeeded = tools.toleratesStalls === true ? result.succeededMin : result.completed;
-  if (succeeded === 0) throw new Error(`${system.name}, ${each.title}: no request succeeded`);
+  const errors = (result.errors ?? []).map(([error, count]) => `; ${count} × ${error}`).join("");
+  if (succeeded === 0) throw new Error(`${system.name}, ${each.title}: no request succeeded${errors}`);
   const [min, max] = each.call === "put" ? [result.succeededMin, result.succeededMax] : [0, 0];
   await system.checkPutCount(before, min, max);
   return result;

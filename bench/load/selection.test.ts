@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { roundTripsOf } from "./lower-bound.js";
 import { readOptions } from "./options.js";
 import { groupScenarios } from "./scenario-runs.js";
 import { scenariosFor } from "./scenarios.js";
@@ -39,16 +38,4 @@ test("starts new processes for scenarios that would end after the first minute",
   const sizes = (...args: string[]): number[] =>
     groupScenarios(scenariosFor(3).slice(0, 5), readOptions(["--seconds", "10", ...args])!).map(({ length }) => length);
   assert.deepEqual([sizes(), sizes("--cold"), sizes("--after-idle", "1")], [[5], [2, 3], [2, 3]]);
-});
-
-test("the lower bound counts the round trips to the leader and to a quorum", () => {
-  const trips = (name: string, members: number): number[] =>
-    roundTripsOf(
-      scenariosFor(members).find((each) => each.name === name)!,
-      members,
-    );
-  assert.deepEqual(
-    [trips("put-200", 1), trips("put-1x1", 3), trips("follower-1x1", 3), trips("put-200", 3)],
-    [[1], [2], [3], [2, 3, 3]],
-  );
 });

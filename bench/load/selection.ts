@@ -1,23 +1,18 @@
 /** Resolves the names in --only to the scenarios, workloads and other measurements for one cluster size. */
-import { hasLowerBound } from "./lower-bound.js";
 import type { BenchOptions } from "./options.js";
 import { isFirstMinute, type Suite } from "./scenario-runs.js";
-import { scenariosFor, type Scenario } from "./scenarios.js";
+import { scenariosFor } from "./scenarios.js";
 import { clusterWorkloads, serverWorkloads } from "./workloads/index.js";
 
 /** What to measure on clusters of one size. Without names, it is the default set. */
 export interface Selection {
   readonly members: number;
   readonly only: readonly string[];
-  /** Save the time that measuring the machine's lower bounds takes. */
-  readonly omitsLowerBounds?: boolean;
 }
 
 export interface Plan extends Suite {
   /** Names of the selected workloads, and of the measurements that are neither scenarios nor workloads. */
   readonly others: readonly string[];
-  /** The scenarios whose lower bound is measured. */
-  readonly bounded: readonly Scenario[];
 }
 
 const namesOf = (list: readonly { readonly name: string }[]): string[] => list.map(({ name }) => name);
@@ -31,7 +26,7 @@ export const hasConditions = (options: BenchOptions): boolean => options.mutualT
 
 /** Throws if a name is unknown, or cannot run under the selected conditions. */
 export function planOf(selection: Selection, options: BenchOptions, hasH2load: boolean): Plan {
-  const { members, only, omitsLowerBounds = false } = selection;
+  const { members, only } = selection;
   // The other generators cannot present a client certificate.
   const scenarios = scenariosFor(members).filter(
     ({ generator }) => !options.mutualTls || generator === "load" || generator === "none",
@@ -49,7 +44,6 @@ export function planOf(selection: Selection, options: BenchOptions, hasH2load: b
   return {
     members,
     scenarios: selected,
-    bounded: omitsLowerBounds || hasConditions(options) || options.peerRttMs > 0 ? [] : selected.filter(hasLowerBound),
     others: [
       ...extras.filter(isSelected),
       ...namesOf(

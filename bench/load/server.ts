@@ -134,7 +134,8 @@ function secureOptions(
 ): { readonly flags: readonly string[]; readonly target: Omit<Target, "pids"> } {
   const { flags, client } = issueCertificates(dir);
   return {
-    flags: [...flags, listenFlag({ clientPort, securePort })],
+    // A single member has no TLS listener for peers.
+    flags: [...flags.filter((flag) => !flag.startsWith("--peer-")), listenFlag({ clientPort, securePort })],
     target: { address: `127.0.0.1:${securePort}`, tls: client },
   };
 }

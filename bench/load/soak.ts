@@ -24,7 +24,7 @@ import { table, goalRows } from "./report.js";
 import { Server } from "./server.js";
 import type { Implementation } from "./system-under-test.js";
 import { InteractiveGenerator } from "./workloads/interactive-generator.js";
-import { kubernetesFlags, type Step } from "./workloads/kubernetes-workload.js";
+import { kubernetesFlags } from "./workloads/kube-apiserver-workload.js";
 import { WorkloadContext } from "./workloads/index.js";
 
 const { values } = parseArgs({
@@ -39,6 +39,15 @@ const { values } = parseArgs({
 const steadyMs = 52_000;
 const compactingMs = 5000;
 const eventTtl = 120;
+
+/** The generator's results for one minute. Latencies are in ms. */
+interface Step {
+  readonly writes: { readonly p50: number; readonly p99: number };
+  readonly failed: number;
+  readonly unfinished: number;
+  /** Number of changes that no watch delivered. */
+  readonly untold: number;
+}
 
 const dirMiB = (dir: string): number => {
   const bytes = readdirSync(dir, { recursive: true, encoding: "utf8" }).map((name) => {

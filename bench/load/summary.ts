@@ -28,8 +28,6 @@ export interface ScenarioSummary {
   readonly ours: ScenarioResults;
   readonly etcd: ScenarioResults;
   readonly runs: Readonly<Record<ServerKind, readonly LoadResult[]>>;
-  /** The machine's lower bound in each run. Empty if it was not measured. */
-  readonly lowerBounds: readonly Latency[];
 }
 
 /** A performance goal of the project and whether the results meet it. */
@@ -45,17 +43,13 @@ export interface GoalResult {
 export type ServerKind = "ours" | "etcd";
 export type RunsByServer = Readonly<Record<ServerKind, readonly ServerRun[]>>;
 
-export function summarize(
-  { members, scenarios }: Suite,
-  serverRuns: RunsByServer,
-  lowerBounds: ReadonlyMap<Scenario, readonly Latency[]>,
-): ScenarioSummary[] {
+export function summarize({ members, scenarios }: Suite, serverRuns: RunsByServer): ScenarioSummary[] {
   return scenarios.map((scenario) => {
     const resultsOf = (kind: ServerKind): LoadResult[] =>
       serverRuns[kind].map(({ results }) => results.get(scenario.name)!);
     const runs = { ours: resultsOf("ours"), etcd: resultsOf("etcd") };
     const [ours, etcd] = [medianResults(runs.ours), medianResults(runs.etcd)];
-    return { scenario, members, ours, etcd, runs, lowerBounds: lowerBounds.get(scenario) ?? [] };
+    return { scenario, members, ours, etcd, runs };
   });
 }
 

@@ -56,7 +56,7 @@ const thread = await ApplyThread.start(
     backendPath: join(directory, "lmdb"),
     memberId: 1n,
     clusterId: 2n,
-    methods: ["/etcdserverpb.KV/Range"],
+    methods: ["range"],
     toApply: 0,
     toMain: 0,
     quotaBackendBytes: 8 * 1024 ** 3,

@@ -39,6 +39,8 @@ class Cluster {
       windowBytesMax: Infinity,
       applyingBytesMax: Infinity,
       unappliedBytesMax: Infinity,
+      catchUpBytesMax: Infinity,
+      catchUpGraceTicks: 0,
       prng: new SeededPrng(seed),
       logger: silentLogger,
     };
@@ -49,6 +51,8 @@ class Cluster {
       sendWhenDurable: (acknowledgment) => this.queue.push(acknowledgment) > 0,
       hasRoom: () => true,
       sendSnapshot: () => fail("unexpected snapshot", {}),
+      readEntries: () => fail("unexpected read", {}),
+      canKeepEntries: () => false,
       wantsEntriesAhead: () => false,
       readConfirmed: () => {},
     };

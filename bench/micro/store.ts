@@ -18,7 +18,7 @@ import {
   lmdbBackendDefaults,
   type CommitReport,
 } from "../../src/storage/backend/index.js";
-import { MvccStore, type RangeScan } from "../../src/storage/mvcc/index.js";
+import { FoundRecords, MvccStore } from "../../src/storage/mvcc/index.js";
 
 const { values } = parseArgs({
   options: {
@@ -150,15 +150,19 @@ async function measureGets(store: MvccStore): Promise<Record<string, unknown>> {
   return { findUs: round((finds.sum * 1000) / gets), getUs: round((blocks.sum * 1000) / gets) };
 }
 
-async function measureRange(scan: RangeScan): Promise<Record<string, unknown>> {
-  const bytes = new Uint8Array(2);
+async function measureRange(store: MvccStore): Promise<Record<string, unknown>> {
+  const [scan, found, view] = [store.newRangeScan(), new FoundRecords(), emptyRecordView()];
   const blocks = new BlockingTimes();
-  let records = 0;
-  const sink = { record: (): void => void records++ };
-  const places = { bytes, keyStart: 0, keyEnd: 1, endStart: 1, endEnd: 2 };
-  scan.start({ ...places, revision: 0, limit: 0, count: true, countOnly: false, keysOnly: false });
-  while (!blocks.time(() => scan.next(sink, { keys: 1000, bytes: 1 << 20 }))) await yieldToEventLoop();
-  return { rangeUsPerKey: round((blocks.sum * 1000) / records), rangeSliceMs: blocks.summary };
+  const places = { bytes: new Uint8Array(2), keyStart: 0, keyEnd: 1, endStart: 1, endEnd: 2 };
+  scan.start({ ...places, revision: 0, limit: 0, count: true, countOnly: false });
+  const readSlice = (): boolean => {
+    found.clear();
+    const isDone = scan.next(found, 1000);
+    for (let row = 0; row < found.length; row++) store.readRevision(found.modMain(row), found.modSub(row), view);
+    return isDone;
+  };
+  while (!blocks.time(readSlice)) await yieldToEventLoop();
+  return { rangeUsPerKey: round((blocks.sum * 1000) / scan.count), rangeSliceMs: blocks.summary };
 }
 
 async function measureRestore(): Promise<Record<string, unknown>> {
@@ -190,7 +194,7 @@ console.log(
 const result = {
   ...(await measurePuts(store, backend)),
   ...(await measureGets(store)),
-  ...(await measureRange(store.newRangeScan())),
+  ...(await measureRange(store)),
 };
 await backend.close();
 const all = { bench: "store", options: values, ...result, ...(await measureRestore()) };

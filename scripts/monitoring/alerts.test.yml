@@ -51,6 +51,21 @@ tests:
       - { alertname: EtcdManyLeaderChanges, eval_time: 25m }
   - interval: 1m
     input_series:
+      - { series: 'etcd_backup_gaps{job="etcd-a",instance="1"}', values: "0x9 1x89 0x100" }
+      - { series: 'etcd_backup_gaps{job="etcd-a",instance="2"}', values: "0x101 1x77 2x20" }
+    alert_rule_test:
+      - { alertname: EtcdBackupGap, eval_time: 9m }
+      - alertname: EtcdBackupGap
+        eval_time: 11m
+        exp_alerts: &gap
+          - exp_labels: { severity: warning, job: etcd-a }
+            exp_annotations:
+              summary: "Some revisions cannot be restored from the backup of etcd-a"
+              description: "etcdutl snapshot list shows the revisions that can. See the leader's log for the cause."
+      - { alertname: EtcdBackupGap, eval_time: 161m }
+      - { alertname: EtcdBackupGap, eval_time: 181m, exp_alerts: *gap }
+  - interval: 1m
+    input_series:
       - { series: 'etcd_backup_conflict{job="etcd-a",instance="1"}', values: "0x30" }
       - { series: 'etcd_backup_conflict{job="etcd-a",instance="2"}', values: "0x9 1x20" }
     alert_rule_test:
@@ -178,7 +193,7 @@ tests:
             exp_annotations: { summary: "Service discovery finds no member of any etcd cluster" }
   - interval: 1m
     input_series:
-      - { series: 'etcd_contained_prefix{job="etcd-a",instance="1",prefix="/a/"}', values: "1x5" }
+      - { series: 'etcd_contained_prefix{job="etcd-a",instance="1"}', values: "1x5" }
       - { series: 'etcd_growing_prefix{job="etcd-b",instance="1",prefix="/b/"}', values: "1x5" }
     alert_rule_test:
       - alertname: EtcdPrefixGrowing
@@ -187,11 +202,33 @@ tests:
           - exp_labels: { severity: warning, job: etcd-b, prefix: /b/ }
             exp_annotations:
               summary: "etcd-b is above 80% of its quota, and most of its newest data is under /b/"
-              description: "No writes are rejected yet. Check the client that writes there."
+              description: "No writes are rejected yet. Run etcdctl doctor as root to see the prefix, and check the client that writes there."
       - alertname: EtcdPrefixContained
         eval_time: 1m
         exp_alerts:
-          - exp_labels: { severity: critical, job: etcd-a, prefix: /a/ }
+          - exp_labels: { severity: critical, job: etcd-a }
             exp_annotations:
-              summary: "etcd-a rejects puts under /a/, which is filling the database"
-              description: "The database is at its quota. NOSPACE follows when other clients have used up the reserve."
+              summary: "etcd-a rejects puts under a prefix, which is filling the database"
+              description: "The database is at its quota. Run etcdctl doctor as root to see the prefix. NOSPACE follows when other clients have used up the reserve."
+  - interval: 1m
+    input_series:
+      - { series: 'etcd_key_index_bytes{job="etcd",instance="1"}', values: "70 90 90 100" }
+      - { series: 'etcd_key_index_limit_bytes{job="etcd",instance="1"}', values: "100x3" }
+      - { series: 'etcd_key_index_full{job="etcd",instance="1"}', values: "0 0 0 1" }
+    alert_rule_test:
+      - alertname: EtcdKeyIndexNearlyFull
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: etcd, instance: "1" }
+            exp_annotations:
+              summary: "The key index of 1 is at 90% of its share of the memory limit"
+              description: "At 100%, the member rejects puts. Raise its memory limit, or run etcdctl doctor."
+      - alertname: EtcdKeyIndexFull
+        eval_time: 2m
+      - alertname: EtcdKeyIndexFull
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: etcd, instance: "1" }
+            exp_annotations:
+              summary: "1 rejects puts, because its key index is too large for its memory limit"
+              description: "Raise its memory limit, or run etcdctl doctor."

@@ -1,5 +1,5 @@
 /** The architectures of a release. All run Linux with glibc. */
-import { run } from "./host.js";
+import { root, run } from "./host.js";
 
 export interface Architecture {
   /** The name that etcd, Debian and OCI images use. */
@@ -22,9 +22,14 @@ export const isHost = ({ nodeName }: Architecture): boolean => nodeName === proc
 export const rustTarget = ({ cpu }: Architecture): string => `${cpu}-unknown-linux-gnu`;
 
 /** Runs a program of this architecture in an empty environment, under QEMU if necessary, and returns its output. */
-export function runOn(architecture: Architecture, program: string, args: readonly string[]): Promise<string> {
+export function runOn(
+  architecture: Architecture,
+  program: string,
+  args: readonly string[],
+  cwd = root,
+): Promise<string> {
   const { cpu } = architecture;
   const env = { PATH: process.env["PATH"] };
-  if (isHost(architecture)) return run(program, args, { env });
-  return run(`qemu-${cpu}`, ["-L", `/usr/${cpu}-linux-gnu`, program, ...args], { env });
+  if (isHost(architecture)) return run(program, args, { env, cwd });
+  return run(`qemu-${cpu}`, ["-L", `/usr/${cpu}-linux-gnu`, program, ...args], { env, cwd });
 }

@@ -10,10 +10,12 @@ import { buildPrograms, writeNotices } from "./programs.js";
 import type { Release } from "./release.js";
 import { gzipFile, writeTar } from "./tar.js";
 
-/** Copies the manual, and the pages at the top level to which it links. */
+/** Copies the manual, the pages at the top level to which it links, the alerts and the dashboard. */
 export async function copyDocumentation(directory: string): Promise<void> {
   const paths = await run("git", ["ls-files", "-z", "docs", ":(glob)*.md"]);
   for (const path of paths.split("\0").slice(0, -1)) writeFile(join(directory, path), readFileSync(join(root, path)));
+  for (const name of ["alerts.yml", "dashboard.json"])
+    writeFile(join(directory, "monitoring", name), readFileSync(join(root, "scripts", "monitoring", name)));
 }
 
 export async function buildArchives(release: Release): Promise<void> {

@@ -2,7 +2,7 @@
  * Collects the JavaScript of a single-file program: the bundles of dist/bundle with their code caches, the npm packages
  * that those load on demand, the load bench and the preload script.
  */
-import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
@@ -39,19 +39,32 @@ function packagesOf(sources: readonly string[]): Component[] {
   return [...new Set(directories)].map((directory) => npmComponent(resolve(root, directory)));
 }
 
-/** Returns the bundles, with code caches for the Node.js at `node`. */
+/**
+ * Writes a startup snapshot of Node.js itself below `staging`, and returns the flags that use it from there. Under a
+ * member's V8 flags, the snapshot in the executable has no valid code cache, so each thread would compile Node's modules.
+ */
+async function writeSnapshot(architecture: Architecture, node: string, staging: string): Promise<string[]> {
+  const settings = readFileSync(join(root, "scripts", "node-settings.conf"), "utf8");
+  // The snapshot records this path, so it must not depend on the build.
+  const flags = [...settings.match(/(?<=^member-flag ).*/gm)!, "--snapshot-blob=dist/bundle/member.snapshot"];
+  const script = join(staging, "snapshot.cjs");
+  // These values differ between builds. Node.js sets them again at every start.
+  writeFileSync(script, 'for (const name of ["pid", "execPath", "execArgv", "argv"]) delete process[name];');
+  await runOn(architecture, node, [...flags, "--random-seed=1", "--predictable", "--build-snapshot", script], staging);
+  return flags;
+}
+
+/** Returns the bundles, with code caches and a startup snapshot for the Node.js at `node`. */
 export async function bundles(release: Release, architecture: Architecture, node: string): Promise<Contents> {
   const staging = release.stagingDirectory(`bundles-${architecture.name}`);
   const directory = join(staging, "dist", "bundle");
   cpSync(bundleDirectory, directory, { recursive: true, filter: (path) => !path.endsWith(".cache") });
   const code = "require(process.argv[2] + '/bin/run-bundle.js').compileBundles(...process.argv.slice(1))";
-  const memberFlags = readFileSync(join(root, "scripts", "node-settings.conf"), "utf8").match(
-    /(?<=^member-flag ).*/gm,
-  )!;
+  const memberFlags = await writeSnapshot(architecture, node, staging);
   for (const [group, flags] of Object.entries({ member: memberFlags, tools: [] })) {
     // A fixed seed makes the caches reproducible. V8 does not require it of the process that uses them.
     const args = [...flags, "--random-seed=1", "--eval", code, group, directory, `${embeddedRoot}/dist/bundle`];
-    await runOn(architecture, node, args);
+    await runOn(architecture, node, args, staging);
   }
   const sources = filesBelow(bundleDirectory, /\.map$/).flatMap((map) =>
     readJson<{ sources: string[] }>(map).sources.map((source) => relative(root, resolve(dirname(map), source))),
@@ -117,12 +130,17 @@ const withoutUnusedModules: Plugin = {
     ),
 };
 
-/** Returns `etcd-bench`, and the .proto files from which it encodes its requests. */
+/** Returns `etcd-bench`, the thread of its --kubernetes, and the .proto files from which it encodes its requests. */
 export async function bench(): Promise<Contents> {
   const options = { plugins: [withoutUnusedModules] };
   const { files, components } = await bundle("./dist/bench/load/etcd-bench.js", "dist/bin/etcd-bench", options);
+  const thread = await bundle(
+    "./dist/bench/load/kubernetes/generator.worker.js",
+    "dist/bin/generator.worker.js",
+    options,
+  );
   const protoFiles = filesBelow(join(root, "src", "proto"), /\.proto$/).map((file) => copyOf(file));
-  return { files: [...files, ...protoFiles], components };
+  return { files: [...files, ...thread.files, ...protoFiles], components };
 }
 
 /** Returns the commands of dist/bin without their shell code, the version files and the preload script. */

@@ -15,6 +15,8 @@ declare const payload: {
   readonly root: string;
   /** The program file. */
   readonly fd: number;
+  /** The memory file from which Node.js has read its startup snapshot, or -1. */
+  readonly snapshotFd: number;
   /** `copyFd` is an initially empty memory file for an addon or a program, and -1 for other files. */
   readonly files: readonly (readonly [path: string, offset: number, bytes: number, copyFd: number])[];
 };
@@ -129,6 +131,8 @@ interceptLoading(".node", (module, filename) => {
     throw error;
   }
 });
+
+if (threads.isMainThread && payload.snapshotFd >= 0) fs.closeSync(payload.snapshotFd);
 
 // Child processes run this same program, even if its file has been replaced, and the launcher gives them their flags.
 // If the program has a file capability, a child may not read its parent's directory in /proc, but only its own.

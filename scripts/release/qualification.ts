@@ -1,4 +1,4 @@
-/** Ties the summary of `npm run qualify` to the sources that it has tested (docs/qualification.md). */
+/** Ties the summary of `npm run qualify` to the sources that it has tested (docs/internals/qualification.md). */
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";

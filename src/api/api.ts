@@ -28,7 +28,7 @@ import { EdgeSocket } from "./edge-socket.js";
 import { edgeThreads } from "./edge-threads.js";
 import { GrpcMetrics } from "./grpc/metrics.js";
 import { Dispatcher } from "./grpc/dispatcher.js";
-import { methodKind, servedMethods } from "./grpc/methods.js";
+import { methodKind, servedMethods, type ServedMethod } from "./grpc/methods.js";
 import {
   descriptorsPerGatewayThread,
   gatewayPathsOf,
@@ -57,15 +57,17 @@ const gatewayMailboxBytes = bufferBytes("gatewayMailbox");
  * offsets.
  */
 const messageBytesCap = 2 ** 31;
-/** How long a shutdown waits for calls in flight to finish. */
-const closeGraceMs = 400;
+/** How long a shutdown keeps idle connections, and those that have only subscriptions, such as watches. */
+const subscriptionsGraceMs = 400;
+/** How long a shutdown waits for the lock and campaign calls that it has ended to delete their keys. */
+const contendersGraceMs = 400;
 /** How long a shutdown waits for the remaining spans to be exported. */
 const spansGraceMs = 200;
 
 /** The client-facing side of a member. */
 export interface Api {
-  /** Paths of the served RPCs, by method index. */
-  readonly methodPaths: readonly string[];
+  /** The apply thread's handler of each RPC, by method index. */
+  readonly applyMethods: readonly ServedMethod["applyHandler"][];
   /**
    * Called once the data directory is locked, which allows the HTTP servers to create their sockets there. If there are
    * dedicated metrics listeners, the HTTP thread starts now and serves health checks. Otherwise its first client starts
@@ -84,8 +86,8 @@ export interface Api {
   stateChanged(): void;
   /** Whether debug logging is enabled, which logs one line per call. */
   logsDebug: boolean;
-  /** Disconnects all clients and closes all listeners. */
-  close(): Promise<void>;
+  /** Closes all listeners, waits up to `graceMs` for the calls in progress, and disconnects all clients. */
+  close(graceMs: number): Promise<void>;
 }
 
 /**
@@ -112,7 +114,7 @@ export function startApi(config: Config, options: ApiOptions): Api {
 }
 
 class ClientApi implements Api {
-  readonly methodPaths = servedMethods.map(({ path }) => path);
+  readonly applyMethods = servedMethods.map(({ applyHandler }) => applyHandler);
   readonly #config: Config;
   readonly #options: ApiOptions;
   readonly #logger: Logger;
@@ -343,11 +345,16 @@ class ClientApi implements Api {
     if (this.#http !== null) this.#http.logsDebug = logsDebug;
   }
 
-  async close(): Promise<void> {
+  async close(graceMs: number): Promise<void> {
     this.#isClosing = true;
     this.#probeServer?.close();
-    // Close the HTTP thread concurrently, or its idle connections would delay the edge for the whole grace period.
-    await Promise.all([this.#edge.close(closeGraceMs), this.#http?.close()]);
+    const paths = servedMethods.flatMap(({ path, isSubscription }) =>
+      isSubscription ? [path, ...gatewayPathsOf(path)] : [],
+    );
+    const timer = setTimeout(() => this.#http?.first.handOver({ kind: "endCalls" }), graceMs);
+    await this.#edge.close(graceMs + contendersGraceMs, { graceMs: subscriptionsGraceMs, paths });
+    clearTimeout(timer);
+    await this.#http?.close();
     this.#auditLog?.close();
     if (this.#spans !== null)
       await Promise.race([this.#spans.close(), new Promise((resolve) => setTimeout(resolve, spansGraceMs))]);
@@ -369,7 +376,7 @@ class ClientApi implements Api {
       socketPath: this.#sockets.clients.prepareListen(),
       metricsSocketPath: this.#hasMetricsListeners ? this.#sockets.metrics.prepareListen() : undefined,
       mailboxHandle: this.#gateway.handle,
-      served: this.methodPaths,
+      served: servedMethods.map(({ path }) => path),
       enableGateway: config.enableGrpcGateway,
       avoidsUws: config.nodeHttpServer,
       ...this.#probeSettings(),

@@ -1,5 +1,5 @@
 /**
- * The rules of the audit log (docs/audit.md): which methods and keys are audited, and which fields of a request are
+ * The rules of the audit log (docs/security.md#audit-log): which methods and keys are audited, and which fields of a request are
  * logged. A field that is not listed here, such as a value or a password, is never logged.
  */
 import type { Rotation } from "../platform/base/index.js";

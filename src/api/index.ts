@@ -6,10 +6,10 @@
  * before the member is ready to serve.
  *
  *   const api = startApi(config, { logger, commandLine, fatal, tls });  // opens the listeners
- *   const server = await startServer({ …, methods: api.methodPaths, … });
+ *   const server = await startServer({ …, methods: api.applyMethods, … });
  *   api.attach(server);                                                 // reports on the metrics listeners
  *   await api.serve(server);                                            // accepts calls once there is a quorum
- *   await api.close();
+ *   await api.close(graceMs);
  *
  * The server must call `api.dataDirHeld()` once it has locked the data directory. Every call starts in
  * `grpc/dispatcher.ts`, and `grpc/router.ts` maps each RPC to its handler.

@@ -9,7 +9,7 @@
  *
  * The loop is driven by its mailboxes and by `schedule`, so tests can run it without a thread.
  */
-import { copyOf } from "../platform/base/index.js";
+import { ByteSlab } from "../platform/base/index.js";
 import { ErrDiverged } from "../proto/errors/index.js";
 import { InboxBuffer, inboxBytesUsual, mailboxPrefixBytes, type ReplyBatchWriter } from "../platform/native/index.js";
 import type { LeaseTable } from "../state/lease/index.js";
@@ -101,6 +101,7 @@ export class ApplyLoop {
   /** True while a snapshot is being installed. No entry is applied during that time. */
   #installing = false;
   readonly #queued: QueuedMessage[] = [];
+  readonly #queuedBytes = new ByteSlab();
   #hasPrefetchTimer = false;
   #scheduled = false;
   /** True while the backend must flush before more entries can be applied. */
@@ -174,7 +175,6 @@ export class ApplyLoop {
     const hasMoreMessages = this.#receiveMessages();
     this.#publishApplied();
     calls.work();
-    applier.lateResponses.work();
     watches.work();
     this.#sendReplies();
     watches.flush();
@@ -185,15 +185,15 @@ export class ApplyLoop {
     const hasFilled = backend.isFull && !this.#progress.isBackendFull;
     if (isFarBehind || isNewTerm || hasWatchingChanged || hasFilled || this.#progressDue) this.reportProgress();
     if (backend.isFull && !this.#full) this.#waitForCapacity();
-    const hasEntries = this.#suspended || (this.#canApply && isReady(this.#queued[0]));
+    const hasEntries = this.#suspended || (this.#canApply() && isReady(this.#queued[0]));
     if (!this.#hasPrefetchTimer && this.#queued[0]?.prefetch?.isPending === true) this.#limitPrefetchWait();
-    if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork || applier.lateResponses.hasWork) this.wake();
+    if (hasMoreMessages || hasEntries || calls.hasWork || watches.hasWork) this.wake();
     else if ((this.#installing || this.#queued.length === 0) && applier.appliedIndex <= this.#commitLimit)
       this.#drained?.();
   }
 
   /** Whether the next entries can be applied now. */
-  get #canApply(): boolean {
+  #canApply(): boolean {
     return !this.#suspended && !this.#installing && !this.#full;
   }
 
@@ -202,9 +202,12 @@ export class ApplyLoop {
    * the number of bytes that one loop iteration would normally receive.
    */
   #resume(): void {
-    if (this.#suspended) this.#suspended = !this.#options.applier.resume();
+    if (this.#suspended) {
+      this.#suspended = !this.#options.applier.resume();
+      this.#options.watches.entriesApplied();
+    }
     let done = 0;
-    for (let bytes = 0; this.#canApply && isReady(this.#queued[done]) && bytes < inboxBytesUsual;) {
+    for (let bytes = 0; this.#canApply() && isReady(this.#queued[done]) && bytes < inboxBytesUsual;) {
       const queued = this.#queued[done++]!.bytes;
       bytes += queued.length;
       this.#applyMessage(this.#message.reset(queued, 0));
@@ -251,8 +254,8 @@ export class ApplyLoop {
       this.#options.calls.accept(this.#callsHeader, bytes, message.recordsStart, message.recordsEnd);
     } else {
       const prefetch = kind === ApplyMessageKind.Entries ? this.#prefetch() : null;
-      if (prefetch !== null || !this.#canApply || this.#queued.length > 0)
-        return void this.#queued.push({ bytes: copyOf(bytes, start, start + messageBytes), prefetch });
+      if (prefetch !== null || !this.#canApply() || this.#queued.length > 0)
+        return void this.#queued.push({ bytes: this.#queuedBytes.copy(bytes.subarray(start), messageBytes), prefetch });
       this.#applyMessage(kind);
       // The applier is still reading this buffer, so it must not be reused.
       if (this.#suspended && bytes === this.#inbox.bytes) this.#inbox.renew();
@@ -307,6 +310,7 @@ export class ApplyLoop {
     const { applier, watches } = this.#options;
     watches.raftTerm = this.#message.raftTerm;
     this.#suspended = !applier.apply(this.#message);
+    watches.entriesApplied();
     if (this.#suspended) this.#message = new ApplyMessageReader();
     this.#publishApplied();
   }

@@ -113,7 +113,7 @@ test("the main thread learns of each lease before its grant is acknowledged, als
 
 test("the main thread learns of a lease before a watcher sees a key with it, also within a batch", async (t) => {
   const [key, value] = [Buffer.from("key"), Buffer.alloc(50_000)];
-  const watch = methods.indexOf("/etcdserverpb.Watch/Watch");
+  const watch = methods.indexOf("watch");
   // Each stream gets other events next to the large one, so that the responses cannot share their bytes.
   const others = Array.from({ length: 40 }, (_, i) => Buffer.from([...key, i]));
   const streams = others.map((rangeEnd, i) => [

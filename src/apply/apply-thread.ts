@@ -43,6 +43,9 @@ import { LeaseEvents } from "./leases/lease-events.js";
 import { Authorizer } from "./requests/authorizer.js";
 import { ApplyMetrics, type KvCounts } from "./requests/metrics.js";
 import { Calls, type CallsOptions } from "./calls.js";
+import { LongReads } from "./read/long-reads.js";
+import { ResponseBudget } from "./read/response-budget.js";
+import { usualSlice } from "./requests/slice.js";
 import { HeaderWriter } from "./requests/response.js";
 import { loadCheckpoint, openStore, type OpenedStore } from "./maintenance/open-store.js";
 import { installAtStart, SnapshotInstaller, type SnapshotInstallerOptions } from "./maintenance/snapshot-installer.js";
@@ -97,9 +100,11 @@ interface ApplyDependencies {
 
 /** Overrides of thresholds. The simulation uses small ones so that they are reached. */
 export interface ApplyLimits {
-  readonly applier?: Pick<ApplierOptions, "earlyReplyBytes" | "writeSlice">;
-  readonly calls?: Pick<CallsOptions, "readSlice" | "watchRequestsMax">;
-  readonly watches?: Pick<WatchesOptions, "removalsMax" | "burstBytesMax">;
+  readonly applier?: Pick<ApplierOptions, "earlyReplyBytes" | "writeSlice" | "lateBytesMax">;
+  readonly calls?: Partial<Pick<CallsOptions, "readSlice" | "busyBytes" | "watchRequestsMax">>;
+  readonly watches?: Partial<
+    Pick<WatchesOptions, "removalsMax" | "turnBytesMax" | "burstBytesMax" | "longLimits" | "fragmentBytesMax">
+  >;
   readonly checkpoints?: CheckpointLimits;
 }
 
@@ -200,7 +205,10 @@ export class ApplyThread {
     const reportProgress = (): void => this.#loop.reportProgress();
     const fatal = (error: unknown): void => this.#fail(error, false);
     const isBusy = (): boolean => applier.isBusy;
-    const firstUnread = (): number => watches.firstUnread;
+    const readSlice = dependencies.limits?.calls?.readSlice ?? usualSlice;
+    const budget = new ResponseBudget({ ...dependencies, wake });
+    const longReads = new LongReads({ ...shared, budget, limits: readSlice, send: reply, wake, fatal });
+    const firstUnread = (): number => Math.min(watches.firstUnread, longReads.oldestRevision + 1);
     const beforeRemoval = (revision: number) => this.#checkpointer?.beforeRemoval(revision);
     const sendResponses = (): void => {
       // Containment must know the new size by the time that a client learns of the end of its compaction.
@@ -215,10 +223,10 @@ export class ApplyThread {
     const slices = { send: reply, yield: yieldNow, fatal };
     const sampler = new StateSampler({ ...shared, ...slices, compactor, isBusy });
     this.#sampler = sampler;
-    const applier = newApplier(init, dependencies, { ...shared, compactor, sampler });
+    const applier = newApplier(init, dependencies, { ...shared, compactor, sampler, longReads, budget });
     this.#checkpointer = newCheckpointer(init, dependencies, { ...opened, compactor, isBusy });
     const { counts } = applier;
-    const watches = newWatches(init, dependencies, { ...shared, counts }, wake);
+    const watches = newWatches(init, dependencies, { ...shared, counts, budget, fatal }, wake);
     const rebuilds = new SerialQueue();
     const defragmenter = new Defragmenter({
       ...shared,
@@ -243,16 +251,17 @@ export class ApplyThread {
       counts,
       warningApplyDurationMs,
       ...slices,
+      readSlice,
+      budget,
+      longReads,
       hasSpareCores: dependencies.hasSpareCores,
-      pendingReplyBytes: dependencies.pendingReplyBytes,
       majorPageFaults: dependencies.majorPageFaults,
-      after: dependencies.after,
       post,
       wake,
     });
     this.#calls = calls;
     const leasesRevoked = (): number => applier.leasesRevoked;
-    metrics.attach({ ...shared, counts, leasesRevoked });
+    metrics.attach({ ...shared, counts, leasesRevoked, showsNames: init.metricsKeyNames });
     this.#loop = new ApplyLoop({
       applier,
       calls,
@@ -333,9 +342,9 @@ export class ApplyThread {
       case "reusable":
         if (!this.#failed) this.#dependencies.post({ type: "reusable", space: this.#backend.reusableSpace?.() ?? [] });
         return false;
-      case "tombstones": {
-        const bytes = await this.#store.tombstoneBytes(message.ranges, yieldFunction(this.#dependencies));
-        this.#dependencies.post({ type: "tombstones", id: message.id, bytes });
+      case "deleteSizes": {
+        const sizes = await this.#store.measureDelete(message.ranges, yieldFunction(this.#dependencies));
+        this.#dependencies.post({ type: "deleteSizes", id: message.id, sizes });
         return false;
       }
       case "rootHash":
@@ -479,7 +488,7 @@ function monitorGrowth(
   compactor: Compactor,
 ): GrowthMonitor {
   const quotaBytes = quotaBytesOf(init.quotaBackendBytes);
-  addLargestPrefixes(dependencies.registry, store);
+  if (init.metricsKeyNames === true) addLargestPrefixes(dependencies.registry, store);
   return new GrowthMonitor({ store, backend, compactor, quotaBytes, yield: yieldFunction(dependencies) });
 }
 
@@ -540,7 +549,7 @@ function yieldFunction({ schedule }: ApplyDependencies): () => Promise<void> {
 function newApplier(
   { warningApplyDurationMs, leaseCheckpointPersist, quotaBackendBytes, containGrowth }: ApplyInit,
   { reply, post, limits }: ApplyDependencies,
-  parts: SharedParts & { readonly compactor: Compactor; readonly sampler: StateSampler },
+  parts: SharedParts & Pick<ApplierOptions, "compactor" | "longReads" | "budget"> & { readonly sampler: StateSampler },
 ): Applier {
   return new Applier({
     ...parts,
@@ -589,15 +598,27 @@ function prngOf({ prng }: ApplyDependencies): Prng {
 function newWatches(
   init: ApplyInit,
   dependencies: ApplyDependencies,
-  { store, backend, authorizer, clock, localId, counts }: SharedParts & { readonly counts: KvCounts },
+  {
+    store,
+    backend,
+    auth,
+    authorizer,
+    clock,
+    localId,
+    counts,
+    budget,
+    fatal,
+  }: SharedParts & Pick<WatchesOptions, "budget" | "fatal"> & { readonly counts: KvCounts },
   wake: () => void,
 ): Watches {
   const { reply, replyInBulk, registry, after } = dependencies;
   return new Watches({
-    ...dependencies.limits?.watches,
     store,
     backend,
+    auth,
     authorizer,
+    budget,
+    fatal,
     header: new HeaderWriter(init.clusterId, localId),
     send: replyInBulk ?? reply,
     wake,
@@ -609,6 +630,7 @@ function newWatches(
     progressIntervalMs: init.watchProgressNotifyIntervalMs || progressIntervalMs,
     after: after ?? (() => {}),
     majorPageFaults: dependencies.majorPageFaults,
+    ...dependencies.limits?.watches,
   });
 }
 

@@ -19,6 +19,7 @@ import {
   type RangeResponse,
 } from "../proto/index.js";
 import { ErrDiverged } from "../proto/errors/index.js";
+import { MemoryBackend } from "../storage/backend/index.js";
 import { InternalCallWriter, InternalOp } from "./leases/internal-calls.js";
 import { callRecord, type Reply } from "../platform/native/batches.test-support.js";
 import {
@@ -32,9 +33,9 @@ import {
 } from "./harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
-const rangeMethod = methods.indexOf("/etcdserverpb.KV/Range");
-const rangeStreamMethod = methods.indexOf("/etcdserverpb.KV/RangeStream");
-const txnMethod = methods.indexOf("/etcdserverpb.KV/Txn");
+const rangeMethod = methods.indexOf("range");
+const rangeStreamMethod = methods.indexOf("rangeStream");
+const txnMethod = methods.indexOf("txn");
 const keyCount = 3000;
 
 /** Puts the keys in ascending order, with values that sort in the opposite order. */
@@ -72,7 +73,7 @@ test("a long range is read in slices at one revision while puts and short reads 
     assert.equal(short?.callId, 100 + turns, "a short read is served in the turn in which it arrives");
     harness.calls.work();
   }
-  assert.ok(turns > keyCount / 512, `${turns} turns`);
+  assert.ok(turns > keyCount / 1024, `${turns} turns`);
   const response = rangeOf(harness.sent[0]!);
   assert.equal(response.count, keyCount);
   assert.equal(response.kvs.length, keyCount);
@@ -95,14 +96,14 @@ function readInSlices(harness: Harness, form: RangeRequestInit): { turns: number
 }
 
 const descend = { sortOrder: SortOrder.DESCEND };
-/** Variants of a range over all keys, with the expected number of results and the minimum number of 512-key slices. */
+/** Variants of a range over all keys, with the expected number of results and the minimum number of time slices. */
 const longForms: readonly { name: string; form: RangeRequestInit; kvs: number; turnsMin: number }[] = [
   { name: "keys only", form: { keysOnly: true }, kvs: keyCount, turnsMin: 5 },
   {
     name: "sorted by value with a limit",
     form: { sortTarget: SortTarget.VALUE, ...descend, limit: 2 },
     kvs: 2,
-    turnsMin: 5,
+    turnsMin: 3,
   },
   {
     name: "sorted by create revision",
@@ -111,8 +112,8 @@ const longForms: readonly { name: string; form: RangeRequestInit; kvs: number; t
     turnsMin: 10,
   },
   { name: "keys only, descending", form: { keysOnly: true, ...descend }, kvs: keyCount, turnsMin: 10 },
-  { name: "a filter that matches one key", form: { minModRevision: keyCount + 1 }, kvs: 1, turnsMin: 5 },
-  { name: "a filter that matches no key", form: { maxCreateRevision: 1, limit: 1 }, kvs: 0, turnsMin: 5 },
+  { name: "a filter that matches one key", form: { minModRevision: keyCount + 1 }, kvs: 1, turnsMin: 2 },
+  { name: "a filter that matches no key", form: { maxCreateRevision: 1, limit: 1 }, kvs: 0, turnsMin: 2 },
 ];
 
 for (const { name, form, kvs, turnsMin } of longForms) {
@@ -165,10 +166,11 @@ test("a long sorted range is merged in slices", async () => {
   assert.equal(keysOnly.kvs[0]!.version, 1);
 });
 
-test("sort order NONE with a non-key target sorts only the first limit + 1 keys", async () => {
+test("sort order NONE with a non-key target sorts all keys before it applies the limit", async () => {
   const harness = await filledHarness();
   const response = rangeOf(harness.range({ ...all, sortTarget: SortTarget.VALUE, limit: 3 }));
-  assert.deepEqual(names(response), ["k000003", "k000002", "k000001"]);
+  const ascending = { ...all, sortTarget: SortTarget.VALUE, sortOrder: SortOrder.ASCEND, limit: 3 };
+  assert.deepEqual(names(response), names(rangeOf(harness.range(ascending))));
   assert.equal(response.more, true);
 });
 
@@ -314,7 +316,7 @@ test("rejects a compacted or future revision", async () => {
 test("Status, MemberList and HashKV report this member's state", async () => {
   const harness = await Harness.open();
   harness.applyAsFollower({ put: { key: Buffer.from("a") } });
-  harness.accept(callRecord(1, methods.indexOf("/etcdserverpb.Maintenance/Status"), new Uint8Array(0)), {
+  harness.accept(callRecord(1, methods.indexOf("status"), new Uint8Array(0)), {
     leaderId: 0n,
     commitIndex: 9,
   });
@@ -326,12 +328,10 @@ test("Status, MemberList and HashKV report this member's state", async () => {
   assert.deepEqual(status.errors, ["etcdserver: no leader"]);
   assert.equal(status.dbSizeQuota, 2 ** 31);
   assert.deepEqual(status.downgradeInfo, { enabled: false, targetVersion: "" });
-  const list = decodeMemberListResponse(harness.read("/etcdserverpb.Cluster/MemberList", new Uint8Array(0)).message);
+  const list = decodeMemberListResponse(harness.read("memberList", new Uint8Array(0)).message);
   assert.deepEqual(list.header, { clusterId, memberId, revision: 0, raftTerm });
-  harness.accept(
-    callRecord(2, methods.indexOf("/etcdserverpb.Maintenance/HashKV"), encodeHashKVRequest({ revision: 9 })),
-  );
-  harness.accept(callRecord(3, methods.indexOf("/etcdserverpb.Maintenance/HashKV"), new Uint8Array(0)));
+  harness.accept(callRecord(2, methods.indexOf("hashKv"), encodeHashKVRequest({ revision: 9 })));
+  harness.accept(callRecord(3, methods.indexOf("hashKv"), new Uint8Array(0)));
   await new Promise((resolve) => setImmediate(resolve));
   const [future, hash] = harness.finishReads();
   assert.equal(future?.text, "etcdserver: mvcc: required revision is a future revision");
@@ -362,24 +362,48 @@ test("the ranges and compares of one transaction share a slice", async () => {
   assert.ok(turns >= (40 * 400) / 2 / 512, `${turns} turns`);
 });
 
-test("a long read-only transaction is sent in parts, and can be canceled between them", async () => {
-  const harness = await filledHarness(400);
+test("a read that is canceled while its records are fetched sends nothing, and frees its share of the budget", async () => {
+  const backend = new MemoryBackend();
+  const harness = await filledHarness(400, keyCount, { backend });
+  const completions: (() => void)[] = [];
+  backend.completeFetch = (complete) => void completions.push(complete);
   const list = { request: { case: "requestRange", value: all } } as const;
-  const txn = { success: [list, list] };
-  harness.accept(callRecord(900, txnMethod, encodeTxnRequest(txn)));
-  while (harness.sentBatchBytesMax === 0) harness.calls.work();
-  harness.accept(callRecord(900, txnMethod, new Uint8Array(0), CallKind.Cancel));
+  harness.accept(callRecord(900, txnMethod, encodeTxnRequest({ success: [list, list] })));
   assert.deepEqual(harness.finishReads(), []);
-  const { responses } = decodeTxnResponse(harness.readTxn(txn).message);
-  assert.ok(harness.sentBatchBytesMax < 300_000, `${harness.sentBatchBytesMax} bytes`);
-  const { kvs } = rangeOf(harness.range(all));
-  assert.deepEqual(
-    responses.map(({ response }) => (response!.value as RangeResponse).kvs),
-    [kvs, kvs],
-  );
+  assert.ok(completions.length === 4 && harness.budget.reservedBytes > 2 * 400 * keyCount);
+  harness.accept(callRecord(900, txnMethod, new Uint8Array(0), CallKind.Cancel));
+  for (const complete of completions) complete();
+  assert.deepEqual([harness.finishReads(), harness.budget.reservedBytes, harness.calls.pendingCalls], [[], 0, 0]);
 });
 
-const watchMethod = methods.indexOf("/etcdserverpb.Watch/Watch");
+test("a response is rejected by its size before any record is read, also at an old revision", async (t) => {
+  const harness = await filledHarness(400, keyCount, { responseBytesMax: 1_000_000 });
+  const revision = harness.store.currentRevision;
+  harness.applyAsFollower({ deleteRange: all });
+  const read = t.mock.method(harness.backend, "readRecord");
+  const sorted = { ...all, revision, sortTarget: SortTarget.MOD };
+  const txn = { success: [{ request: { case: "requestRange", value: sorted } }] } as const;
+  for (const { text } of [harness.range({ ...all, revision }), harness.range(sorted), harness.readTxn(txn)])
+    assert.match(text, /^grpc: trying to send message larger than max \(\d+ vs\. 1000000\)$/);
+  assert.equal(read.mock.callCount(), 0);
+  assert.equal(rangeOf(harness.range({ ...sorted, limit: 2000 })).kvs.length, 2000);
+});
+
+test("a response waits until the others leave room for it in the budget", async () => {
+  const backend = new MemoryBackend();
+  const harness = await filledHarness(400, 1000, { backend, responseBytesMax: 1_000_000 });
+  const completions: (() => void)[] = [];
+  backend.completeFetch = (complete) => void completions.push(complete);
+  for (const callId of [1, 2, 3]) harness.accept(callRecord(callId, rangeMethod, encodeRangeRequest(all)));
+  const served: number[] = [];
+  for (harness.finishReads(); completions.length > 0; served.push(harness.finishReads().length)) {
+    assert.ok(harness.budget.reservedBytes < 1_000_000);
+    for (const complete of completions.splice(0)) complete();
+  }
+  assert.deepEqual(served, [2, 1]);
+});
+
+const watchMethod = methods.indexOf("watch");
 
 /** Returns the records of a stream that creates watches with the IDs 1 to `count`. */
 function watchStream(callId: number, count: number, key = Buffer.from("k")): Uint8Array {

@@ -2,6 +2,7 @@
  * Test harness that drives the applier and the read path without a thread, by default on the memory backend. Requests
  * go in as messages, and responses come out decoded.
  */
+import type { ApplyHandler } from "./messages/control.js";
 import {
   AlarmBoard,
   copyOf,
@@ -17,7 +18,7 @@ import { AuthStore } from "../state/auth/index.js";
 import { LeaseTable } from "../state/lease/index.js";
 import { MembershipStore } from "../state/membership/index.js";
 import { Registry } from "../platform/metrics/index.js";
-import { crc32c, ReplyBatchWriter } from "../platform/native/index.js";
+import { CallBatchReader, CallKind, crc32c, ReplyBatchWriter } from "../platform/native/index.js";
 import {
   encodeInternalRaftRequest,
   encodeRangeRequest,
@@ -43,6 +44,9 @@ import { Authorizer } from "./requests/authorizer.js";
 import { ApplyMetrics } from "./requests/metrics.js";
 import { Calls } from "./calls.js";
 import { Defragmenter } from "./maintenance/defragmenter.js";
+import { LongReads } from "./read/long-reads.js";
+import { ResponseBudget } from "./read/response-budget.js";
+import { usualSlice } from "./requests/slice.js";
 import { HeaderWriter } from "./requests/response.js";
 import { Watches } from "./watch/index.js";
 
@@ -50,16 +54,16 @@ export const clusterId = 0xcdf818194e3a8c32n;
 export const memberId = 0x8e9e05c52164694dn;
 export const raftTerm = 7;
 
-export const methods = [
-  "/etcdserverpb.KV/Range",
-  "/etcdserverpb.KV/Txn",
-  "/etcdserverpb.Maintenance/Status",
-  "/etcdserverpb.Maintenance/HashKV",
-  "/etcdserverpb.Cluster/MemberList",
-  "/etcdserverpb.Watch/Watch",
-  "/etcdserverpb.KV/RangeStream",
-  "/etcdserverpb.Maintenance/Hash",
-  "/tenantspb.Tenants/List",
+export const methods: readonly ApplyHandler[] = [
+  "range",
+  "txn",
+  "status",
+  "hashKv",
+  "memberList",
+  "watch",
+  "rangeStream",
+  "hash",
+  "tenantList",
 ];
 
 export function concat(parts: readonly Uint8Array[]): Uint8Array {
@@ -83,6 +87,7 @@ export interface HarnessOptions {
   readonly streamMessageBytes?: number;
   readonly majorPageFaults?: () => number;
   readonly responseBytesMax?: number;
+  readonly lateBytesMax?: number;
   readonly writeSlice?: SliceLimits;
   readonly hasSpareCores?: boolean;
   readonly readSlice?: SliceLimits;
@@ -108,7 +113,10 @@ export class Harness {
   readonly leaseEvents = new LeaseEvents();
   readonly applier: Applier;
   readonly compactor: Compactor;
+  readonly metrics: ApplyMetrics;
   readonly calls: Calls;
+  readonly budget: ResponseBudget;
+  readonly longReads: LongReads;
   readonly watches: Watches;
   readonly replies = new ReplyBatchWriter();
   readonly events: FromApply[] = [];
@@ -128,10 +136,15 @@ export class Harness {
   /** Number of times that asynchronous reads, such as lease listings, have yielded between time slices. */
   pauses = 0;
   #nextCall = 1;
+  /** Number of batches in which `sent` has arrived. */
+  sentBatches = 0;
   /** Size of the largest batch in which `sent` has arrived. */
   sentBatchBytesMax = 0;
-  readonly #joiner = new ReplyJoiner();
+  readonly #joiner = new ReplyJoiner((callId) => !this.#streams.has(callId));
+  /** The IDs of the RangeStream calls. */
+  readonly #streams = new Set<number>();
   readonly #send = (bytes: Uint8Array, length: number): void => {
+    this.sentBatches++;
     this.sentBatchBytesMax = Math.max(this.sentBatchBytesMax, length);
     this.sent.push(...this.#joiner.parse(bytes, length));
   };
@@ -168,9 +181,26 @@ export class Harness {
     const header = new HeaderWriter(clusterId, memberId);
     this.auth = auth;
     this.authorizer = new Authorizer(this.auth, leases);
-    const metrics = new ApplyMetrics(this.registry);
+    const metrics = (this.metrics = new ApplyMetrics(this.registry));
     let time = 0;
+    const readSlice = options.readSlice ?? usualSlice;
+    const fatal = (error: unknown): void => void this.failures.push(error);
+    const budget = new ResponseBudget({ ...options, after: () => {}, wake: () => {} });
+    this.budget = budget;
+    const longReads = new LongReads({
+      store,
+      backend,
+      auth,
+      budget,
+      limits: readSlice,
+      send: this.#send,
+      wake: () => {},
+      fatal,
+    });
+    this.longReads = longReads;
     const shared = {
+      budget,
+      longReads,
       backend,
       leases,
       store,
@@ -196,7 +226,7 @@ export class Harness {
         return yieldTurn();
       },
       isBusy: () => this.isEntryOpen || this.applier.isBusy,
-      firstUnread: () => this.watches.firstUnread,
+      firstUnread: () => Math.min(this.watches.firstUnread, this.longReads.oldestRevision + 1),
       wake: () => {},
       logger: options.logger ?? silentLogger,
       fatal: (error) => this.failures.push(error),
@@ -206,7 +236,7 @@ export class Harness {
       compactor: this.compactor,
       send: this.#send,
       warningApplyDurationMs: options.slowLogger === undefined ? 100 : -1,
-      responseBytesMax: options.responseBytesMax,
+      lateBytesMax: options.lateBytesMax,
       writeSlice: options.writeSlice,
       post: (event) => this.events.push(event),
       logger: options.slowLogger ?? silentLogger,
@@ -217,6 +247,7 @@ export class Harness {
       header: new HeaderWriter(clusterId, memberId),
       send: this.#send,
       wake: () => {},
+      fatal,
       prng: new SeededPrng(1),
       registry: this.registry,
       fragmentBytesMax: 2 << 20,
@@ -238,11 +269,9 @@ export class Harness {
         logger: silentLogger,
       }),
       hasSpareCores: options.hasSpareCores,
-      readSlice: options.readSlice,
+      readSlice,
       streamMessageBytes: options.streamMessageBytes,
-      pendingReplyBytes: options.pendingReplyBytes,
       majorPageFaults: options.majorPageFaults,
-      after: () => {},
       clusterId,
       methods,
       counts: this.applier.counts,
@@ -278,7 +307,7 @@ export class Harness {
       bytes: concat(entries),
     });
     this.applyBatch(batch, callIds);
-    if (this.finishesLateResponses) this.finishLateResponses();
+    if (this.finishesLateResponses && callIds.some((callId) => callId !== 0)) this.finishLateResponses();
     this.calls.applied(this.applier.appliedIndex);
     return this.takeReplies();
   }
@@ -289,13 +318,13 @@ export class Harness {
     let done = this.applier.apply(this.#message);
     for (; !done; this.turns++) {
       this.betweenSlices();
-      this.applier.lateResponses.work();
+      this.longReads.work();
       done = this.applier.resume();
     }
   }
 
   finishLateResponses(): void {
-    for (; this.applier.lateResponses.hasWork; this.turns++) this.applier.lateResponses.work();
+    for (; this.longReads.hasWork; this.turns++) this.longReads.work();
   }
 
   /** Applies one request and returns its response. */
@@ -329,6 +358,10 @@ export class Harness {
   /** Submits encoded calls as the main thread would. */
   accept(records: Uint8Array, header: Partial<CallsHeader> = {}): void {
     const full = { raftTerm, minAppliedIndex: 0, commitIndex: 0, leaderId: memberId, startMs: 0, ...header };
+    const call = new CallBatchReader();
+    for (call.reset(records, records.length); call.next();)
+      if (methods[call.method] === "rangeStream") this.#streams.add(call.callId);
+      else if (call.kind === CallKind.Call) this.#streams.delete(call.callId);
     this.calls.accept(full, records, 0, records.length);
   }
 
@@ -343,7 +376,7 @@ export class Harness {
   }
 
   /** Performs a serializable read with the given RPC method. */
-  read(method: string, message: Uint8Array): Reply {
+  read(method: ApplyHandler, message: Uint8Array): Reply {
     const callId = this.#nextCall++;
     this.calls.beginTurn();
     this.accept(callRecord(callId, methods.indexOf(method), message));
@@ -353,11 +386,11 @@ export class Harness {
   }
 
   range(request: RangeRequestInit): Reply {
-    return this.read("/etcdserverpb.KV/Range", encodeRangeRequest(request));
+    return this.read("range", encodeRangeRequest(request));
   }
 
   readTxn(request: TxnRequestInit): Reply {
-    return this.read("/etcdserverpb.KV/Txn", encodeTxnRequest(request));
+    return this.read("txn", encodeTxnRequest(request));
   }
 
   /** Returns the responses since the last call. Those sent in their own batches come last. */

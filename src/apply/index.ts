@@ -59,4 +59,5 @@ export { ApplyThread, type ApplyLimits, type BackendEvents } from "./apply-threa
 export { anonymousCaller, callersMax, invalidTokenCaller } from "./requests/authorizer.js";
 export { warningShare } from "./growth/growth-monitor.js";
 export { bytesOfLatin1 } from "./growth/prefixes.js";
-export { containedFileFactor, Quota, quotaBytesOf, requestCost } from "./write/quota.js";
+export { containedFileFactor, Quota, quotaBytesOf, isKeyIndexFull, requestCost } from "./write/quota.js";
+export type { ApplyHandler, ApplyMethods } from "./messages/control.js";

@@ -93,13 +93,7 @@ export class Model {
     const all = this.#select(this.#at(request.revision), request.key, request.rangeEnd);
     const count = all.length;
     if (request.countOnly) return { kvs: [], more: false, count, revision: this.#visible };
-    const filters =
-      request.minModRevision !== 0 ||
-      request.maxModRevision !== 0 ||
-      request.minCreateRevision !== 0 ||
-      request.maxCreateRevision !== 0;
-    const usual = sortOrder === SortOrder.NONE || (sortTarget === SortTarget.KEY && sortOrder === SortOrder.ASCEND);
-    let kvs = usual && !filters && limit > 0 ? all.slice(0, limit + 1) : all;
+    let kvs = all;
     if (request.keysOnly && sortTarget !== SortTarget.VALUE) kvs = kvs.map((kv) => ({ ...kv, value: "", lease: 0n }));
     if (request.maxModRevision !== 0) kvs = kvs.filter((kv) => kv.modRevision <= request.maxModRevision);
     if (request.minModRevision !== 0) kvs = kvs.filter((kv) => kv.modRevision >= request.minModRevision);

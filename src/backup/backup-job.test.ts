@@ -4,6 +4,7 @@ import { rangesOf } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
 import { MemoryStore, ModelClock, ModelCluster, restore, type ModelState } from "./model-cluster.test-support.js";
 import { BackupKeyError, CorruptFileError } from "./store-errors.js";
+import { historiesBefore, isSuperseded, supersede } from "./superseding.js";
 import { verifyHistory } from "./verify.js";
 
 const hour = 3_600_000;
@@ -83,7 +84,11 @@ describe("the same history", () => {
     await write(cluster, 4);
     await assertCurrent(cluster);
     const [history] = await readHistories(cluster.store);
-    assert.equal(rangesOf(history!).length, 2);
+    const [before, after, ...more] = rangesOf(history!);
+    const gap = { firstRevision: before!.to.revision + 1, lastRevision: after!.from.revision - 1 };
+    assert.deepEqual([cluster.state.gaps, more], [[gap], []]);
+    await cluster.elect(2).sync();
+    assert.deepEqual(cluster.state.gaps, [gap], "a new leader reports it too");
     const { errors, warnings } = await verifyHistory(cluster.store, history!);
     assert.deepEqual(errors, []);
     assert.match(warnings.join(), /were never stored/);
@@ -219,6 +224,48 @@ describe("the same history", () => {
     // A member whose lineage covers both histories merges them.
     await write(cluster.elect(0), 1);
     await assertCurrent(cluster);
+  });
+});
+
+describe("a restored cluster", () => {
+  const mark = (cluster: string, member = "n1") => ({ cluster, restore: "flags", member });
+  const restored = (from: ModelCluster, id: string): ModelCluster => Object.assign(sibling(from, from.last), { id });
+
+  test("backs up next to the histories that it has superseded, and is the one to be restored", async () => {
+    let cluster = await backedUp();
+    for (const id of ["b", "c"]) {
+      await supersede(cluster.store, mark(id));
+      await assert.rejects(restore(cluster.store), /this backup is superseded.*\n {2}--history /);
+      cluster = restored(cluster, id).start();
+      await cluster.sync();
+      await write(cluster.elect(1), 2);
+      await assertCurrent(cluster);
+    }
+    const stranger = restored(cluster, "b").start();
+    await stranger.sync();
+    assert.equal(stranger.state.conflict?.isBlocked, true);
+  });
+
+  test("is blocked if the old cluster has continued its backup", async () => {
+    const old = await backedUp();
+    await supersede(old.store, mark("b"));
+    await write(old, 1);
+    await assertCurrent(old);
+    const cluster = restored(old, "b").start();
+    await cluster.sync();
+    assert.equal(cluster.state.conflict?.isBlocked, true);
+  });
+
+  test("does not change what its last member restores, or supersede itself", async () => {
+    const old = await backedUp();
+    await supersede(old.store, mark("b"));
+    const cluster = restored(old, "b").start();
+    await cluster.sync();
+    const seenBy = async (member: string): Promise<boolean[]> =>
+      historiesBefore(await readHistories(old.store), mark("b", member)).map((history) => isSuperseded(history));
+    assert.deepEqual([await seenBy("n1"), await seenBy("n3")], [[true, false], [false]]);
+    await supersede(old.store, mark("b", "n3"));
+    assert.deepEqual(await seenBy("n3"), [true, false]);
   });
 });
 

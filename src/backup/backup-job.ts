@@ -3,7 +3,8 @@
  *
  * The job writes only to a history that it has proven to be the member's own, or to a new one (ownership.ts). It checks
  * before each write that nothing else has changed that history. Failed writes are retried with the same bytes. Entries
- * wait here, up to `logBytesMax`, and then in the member's buffer; if that overflows, a new snapshot closes the gap.
+ * wait here, up to `logBytesMax`, then in the member's buffer, and then on its disk (backlog.ts). If that overflows
+ * too, a new snapshot ends the gap.
  */
 import { createHash, type Hash } from "node:crypto";
 import { ancestryAt, encodeAncestryPage, type Ancestry } from "./ancestry.js";
@@ -14,8 +15,10 @@ import {
   historyName,
   logName,
   reachOf,
+  revisionGapsOf,
   snapshotName,
   type History,
+  type RevisionGap,
   type StoredSnapshot,
 } from "./catalog.js";
 import { readHistories } from "./read-histories.js";
@@ -31,7 +34,7 @@ import { CorruptFileError } from "./store-errors.js";
 import { TrackedStore, type Survey } from "./tracked-store.js";
 import { VerifiedWriter } from "./verified-writer.js";
 
-/** Poll interval. Must be much shorter than the time it takes to fill the member's entry buffer. */
+/** Interval at which the member is polled for new entries. */
 const pollMs = 200;
 /**
  * A Raft log file is uploaded without throttling if its entries accumulated in less than this time, because the backup
@@ -74,6 +77,8 @@ export interface SnapshotStream extends Point {
 export interface BackupSource extends EntrySource {
   /** Opens a snapshot of the current state. */
   snapshot(): Promise<SnapshotStream>;
+  /** Names the first entry that the job has yet to fetch; Infinity if it needs none. */
+  retainFrom(index: number): void;
 }
 
 /** Describes histories in the backup location that do not belong to this member. */
@@ -97,6 +102,8 @@ export interface BackupState {
   /** Error message of the last attempt, or null if it succeeded. */
   readonly failure: string | null;
   readonly conflict: BackupConflict | null;
+  /** The gaps that the last listing showed. */
+  readonly gaps: readonly RevisionGap[];
 }
 
 interface BackupOptions {
@@ -153,6 +160,7 @@ export class BackupJob {
    */
   #claim: Claim | null = null;
   #conflict: BackupConflict | null = null;
+  #gaps: readonly RevisionGap[] = [];
   #surveyAtMs = -Infinity;
   /** Consecutive entries for the next log file. */
   #pending: LinkedPart[] = [];
@@ -242,7 +250,7 @@ export class BackupJob {
   #state(failure: string | null): BackupState {
     const snapshotMs = this.#snapshot?.timeMs ?? null;
     const restorableMs = snapshotMs === null ? null : this.#restorableMs;
-    return { restorableMs, snapshotMs, failure, conflict: this.#conflict };
+    return { restorableMs, snapshotMs, failure, conflict: this.#conflict, gaps: this.#gaps };
   }
 
   /** Runs a step, reports its failure to the member, and returns whether it succeeded. */
@@ -272,7 +280,9 @@ export class BackupJob {
     const histories = others.map((history) => ({ id: history.id, covers: coverageText(history) }));
     this.#conflict = others.length === 0 ? null : { isBlocked, histories };
     this.#surveyAtMs = monotonicMs() + (isBlocked ? surveyMs.blocked : writingMs);
+    if (survey.isConsistent) this.#gaps = ownership.own.flatMap(revisionGapsOf);
     if (!isBlocked) return this.#resume(ownership, survey);
+    this.#options.source.retainFrom(Infinity);
     this.#claim = this.#snapshot = null;
     this.#pending = [];
     this.#recent = [];
@@ -400,6 +410,7 @@ export class BackupJob {
     while (!this.#isSealed) {
       const last = this.#pending.at(-1);
       const next = (last?.index ?? head.endIndex) + 1;
+      source.retainFrom(next);
       const part = await source.entries(next);
       if (part === null) return;
       const fits = last === undefined || part.firstIndex === next;
@@ -512,6 +523,8 @@ export class BackupJob {
     const hash = createHash("sha256");
     await this.#writer.write(name, this.#snapshotFile(history, snapshot, hash), true);
     if (this.#claim?.id !== history) return;
+    // This snapshot may end a gap, which the next listing reports.
+    if (this.#snapshot !== null && this.#needsSnapshot) this.#surveyAtMs = -Infinity;
     this.#snapshot = { ...point, name, takenMs };
     this.#isSnapshotLost = false;
     this.#claim.head.addSnapshot(name, point, hash.digest("hex"));
@@ -586,6 +599,7 @@ export class BackupJob {
     await checkSnapshot(history!, base, this.#writer.read(base.name));
     await this.#delete(expired);
     this.#claim?.head.forgetUpTo(base.index);
+    if (this.#gaps.length > 0) this.#surveyAtMs = -Infinity;
   }
 }
 

@@ -3,6 +3,7 @@
  *
  *   20261220T081735.123Z-5f0c9a71d2e4b836/                             a history: its start time and a random ID
  *     0-head.json                                                      see head.ts
+ *     0-superseded-12399-CLUSTER-RESTORE-MEMBER                        see superseding.ts
  *     0000000000012345-678-20261220T081735.456Z.db                     the state after entry 12345, at revision 678
  *     0000000000012346-0000000000012399-690-20261220T081740.456Z.log   entries, and the revision and time of the last
  *
@@ -21,6 +22,17 @@ export interface StoredLog extends Point {
   readonly firstIndex: number;
 }
 
+/** Records that a member was restored into a cluster that replaces the one that wrote a history. IDs are in hex. */
+export interface RestoreMark {
+  /** The history's last entry at that time. */
+  readonly endIndex: number;
+  readonly cluster: string;
+  /** A hash of the flags that all members of the restore have in common. */
+  readonly restore: string;
+  /** A hash of the member's name. */
+  readonly member: string;
+}
+
 export interface History {
   /** Name of the directory that receives new files. */
   readonly id: string;
@@ -35,6 +47,7 @@ export interface History {
   /** `snapshots` and `logs` are in ascending order of index. */
   readonly snapshots: readonly StoredSnapshot[];
   readonly logs: readonly StoredLog[];
+  readonly marks: readonly RestoreMark[];
 }
 
 /** Matches the name of a history's directory. */
@@ -73,6 +86,18 @@ export const isHeadLost = ({ id, head, isHeadCorrupt }: History): boolean =>
 export const historyName = (timeMs: number, randomHex: string): string => `${nameTime(timeMs)}-${randomHex}`;
 
 export const headName = (history: string): string => `${history}/${headFile}`;
+
+export const markName = (history: string, { endIndex, cluster, restore, member }: RestoreMark): string =>
+  `${history}/0-superseded-${endIndex}-${cluster}-${restore}-${member}`;
+
+function marksIn(names: readonly string[], directories: readonly string[]): RestoreMark[] {
+  return names.flatMap((name) => {
+    const [, index, cluster = "", restore = "", member = ""] =
+      /\/0-superseded-(\d+)-(\w+)-(\w+)-(\w+)$/.exec(name) ?? [];
+    if (index === undefined || !directories.includes(parentOf(name))) return [];
+    return [{ endIndex: Number(index), cluster, restore, member }];
+  });
+}
 
 export function snapshotName(history: string, { index, revision, timeMs }: Point): string {
   return `${history}/${nameIndex(index)}-${revision}-${nameTime(timeMs)}.db`;
@@ -116,6 +141,7 @@ export function historiesOf(names: readonly string[], heads: ReadonlyMap<string,
       // Snapshots with the same index hold the same state.
       snapshots: all.filter((file) => !isLog(file)).toSorted((a, b) => a.index - b.index || a.timeMs - b.timeMs),
       logs: all.filter(isLog).toSorted((a, b) => a.firstIndex - b.firstIndex || b.index - a.index),
+      marks: marksIn(names, directories),
     });
   }
   return histories.toSorted((a, b) => (a.id < b.id ? -1 : 1));
@@ -195,6 +221,20 @@ export function rangesOf(history: History): RestorableRange[] {
     else ranges[ranges.length - 1] = { from: last.from, to: newer(last.to, snapshot), snapshots: last.snapshots + 1 };
   }
   return ranges;
+}
+
+/** Revisions between two restorable ranges, which cannot be restored. */
+export interface RevisionGap {
+  readonly firstRevision: number;
+  readonly lastRevision: number;
+}
+
+export function revisionGapsOf(history: History): RevisionGap[] {
+  const ranges = rangesOf(history);
+  return ranges
+    .slice(1)
+    .map(({ from }, i) => ({ firstRevision: ranges[i]!.to.revision + 1, lastRevision: from.revision - 1 }))
+    .filter(({ firstRevision, lastRevision }) => firstRevision <= lastRevision);
 }
 
 /** Describes what can be restored, for error messages. */

@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { chmodSync, mkdirSync, readdirSync, readFileSync, rmdirSync, statfsSync } from "node:fs";
+import {
+  chmodSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  statfsSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
@@ -33,6 +42,26 @@ test("writes a file atomically, and deletes a directory with its last file", asy
   await store.remove("series/a");
   await store.remove("series/a");
   assert.deepEqual(await store.list(), []);
+});
+
+test("does not write under the mount point of a file system that is not mounted", async (t) => {
+  const directory = temporaryDirOf(t);
+  const tables = { configured: join(directory, "fstab"), mounted: join(directory, "mounts") };
+  const [point, link] = [join(directory, "my volume"), join(directory, "link")];
+  mkdirSync(point);
+  symlinkSync(point, link);
+  const line = `nas:/backup ${directory}/my\\040volume nfs defaults 0 0\n`;
+  writeFileSync(tables.configured, `/dev/a / ext4 defaults 0 1\n#old ${directory} nfs defaults 0 0\n${line}`);
+  writeFileSync(tables.mounted, "");
+  const stores = [point, join(point, "a"), join(link, "b")].map((path) => new DirectoryStore(path, "writer", tables));
+  for (const store of stores) {
+    await assert.rejects(store.list(), /my volume is listed in .*fstab, but is not mounted/);
+    await assert.rejects(store.write("series/a", chunksOf("a")), /is not mounted/);
+  }
+  assert.deepEqual(readdirSync(point), []);
+  await new DirectoryStore(`${point}2`, "writer", tables).write("series/a", chunksOf("a"));
+  writeFileSync(tables.mounted, line);
+  for (const store of stores) await store.write("series/a", chunksOf("a"));
 });
 
 test("members with the same ID do not mix up concurrent writes to different histories", async (t) => {

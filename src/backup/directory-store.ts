@@ -8,6 +8,7 @@ import { syncPathAsync } from "../platform/base/index.js";
 import { removeLargeFile, writeThrough } from "../platform/native/index.js";
 import type { BackupStore } from "./backup-store.js";
 import { historyNamePattern } from "./catalog.js";
+import { requireMounted, systemMountTables, type MountTables } from "./mounts.js";
 
 /**
  * Bytes written between two fdatasync calls. Where `writeThrough` (incremental writeback) has no effect, a larger flush
@@ -32,14 +33,18 @@ const emptyOn =
 export class DirectoryStore implements BackupStore {
   readonly #directory: string;
   readonly #writer: string;
+  readonly #mountTables: MountTables;
 
-  constructor(directory: string, writer: string) {
+  constructor(directory: string, writer: string, mountTables = systemMountTables) {
+    this.#mountTables = mountTables;
     this.#directory = directory;
     this.#writer = writer;
   }
 
   async list(): Promise<string[]> {
     const entries = await readdir(this.#directory).catch(emptyOn("ENOENT"));
+    // Files under the mount point stay readable, so that they can be restored.
+    if (entries.length === 0) await requireMounted(this.#directory, this.#mountTables);
     const names = entries.map(async (entry) => {
       // An unreadable lost+found is normal, but an unreadable backup history directory must not look empty.
       const ignored = historyNamePattern.test(entry) ? [] : ["EACCES"];
@@ -67,6 +72,7 @@ export class DirectoryStore implements BackupStore {
 
   async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const path = join(this.#directory, name);
+    await requireMounted(this.#directory, this.#mountTables);
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
     const partial = await this.#partialPath(name);
     try {

@@ -13,9 +13,10 @@
  *   const store = openBackupStore("s3://bucket/prefix", { environment });
  *   const job = new BackupJob({ store, source, intervalMs, retentionMs, … });
  *   await job.run();                                              // until job.stop()
- *   const history = chooseHistory(await readHistories(store), undefined);
+ *   const history = currentHistory(await readHistories(store), {});
  *   await restoreState({ store, history, target: { revision }, builder, … });
  */
+export { Backlog } from "./backlog.js";
 export { BackupError } from "./backup-error.js";
 export {
   BackupJob,
@@ -38,6 +39,7 @@ export {
   historyNamePattern,
   timeText,
   type History,
+  type RevisionGap,
 } from "./catalog.js";
 export { readHistories } from "./read-histories.js";
 export { decodeCheckedJson, encodeCheckedJson } from "./checked-json.js";
@@ -53,5 +55,13 @@ export {
   type RestoreTarget,
   type StateBuilder,
 } from "./restore.js";
+export {
+  currentHistory,
+  historiesBefore,
+  isSuperseded,
+  supersede,
+  supersededText,
+  type RestoreIdentity,
+} from "./superseding.js";
 export { verifyHistory } from "./verify.js";
 export { batchesBetween, encodeBatches, readBatches, type EntriesPart, type TimedBatch } from "./log-file.js";

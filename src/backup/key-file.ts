@@ -1,5 +1,6 @@
 /** The backup encryption key file: age identities, one per line, as `age-keygen` writes them. */
 import { readFile } from "node:fs/promises";
+import { encodingOf } from "../platform/base/index.js";
 import { BackupKeyError } from "./store-errors.js";
 
 /** Maximum number of keys. Each key adds a key exchange to every file that is written. */
@@ -20,11 +21,10 @@ export async function readKeyFile(path: string): Promise<BackupKey[]> {
   const invalid = (reason: string): BackupKeyError =>
     new BackupKeyError(`invalid backup encryption key file ${path}: ${reason}`);
   const { identityToRecipient } = await import("age-encryption");
+  // `stream` drops an incomplete last character, such as a newline that another tool has appended to UTF-16.
+  const text = new TextDecoder(encodingOf(bytes)).decode(bytes, { stream: true });
   const keys: BackupKey[] = [];
-  for (const [i, line] of decode(bytes)
-    .split(/\r\n|\r|\n/)
-    .entries()) {
-    // `trim` also removes a byte order mark.
+  for (const [i, line] of text.split(/\r\n|\r|\n/).entries()) {
     const identity = line.trim();
     if (identity === "" || identity.startsWith("#")) continue;
     if (keys.length === keysMax) throw invalid(`it has more than ${keysMax} keys`);
@@ -34,14 +34,6 @@ export async function readKeyFile(path: string): Promise<BackupKey[]> {
   }
   if (keys.length === 0) throw invalid("it contains no key; create one with age-keygen");
   return keys;
-}
-
-/** PowerShell redirects output as UTF-16 with a byte order mark. */
-function decode(bytes: Buffer): string {
-  const mark = bytes.toString("hex", 0, 2);
-  if (mark !== "fffe" && mark !== "feff") return bytes.toString();
-  const units = Buffer.from(bytes.subarray(0, bytes.length & ~1));
-  return (mark === "feff" ? units.swap16() : units).toString("utf16le");
 }
 
 function diagnose(line: string): string {

@@ -25,7 +25,8 @@ import { readHistories } from "./read-histories.js";
 import type { Point } from "./head.js";
 import { lastRequestIn, Lineage, noRequest, type EntryDigest, type Segment } from "./lineage.js";
 import { encodeBatches, type EntriesPart } from "./log-file.js";
-import { chooseHistory, restoreState, type RestoreTarget, type StateBuilder } from "./restore.js";
+import { restoreState, type RestoreTarget, type StateBuilder } from "./restore.js";
+import { currentHistory } from "./superseding.js";
 
 export type StoreCall = "list" | "read" | "write" | "remove";
 
@@ -168,7 +169,7 @@ interface ModelSettings {
   readonly retentionMs: number;
 }
 
-const noState: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null };
+const noState: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null, gaps: [] };
 
 /** Three members with one committed log. The leader runs a backup job. */
 export class ModelCluster implements BackupSource {
@@ -311,6 +312,9 @@ export class ModelCluster implements BackupSource {
     this.#append(EntryType.Normal, `alarm ${this.clock.nextId()}`);
   }
 
+  /** The model's buffer drops entries only when a test says so. */
+  retainFrom(): void {}
+
   async lineage(): Promise<readonly Segment[]> {
     return this.members[this.leader]!.lineage.segments;
   }
@@ -361,7 +365,7 @@ export interface Restored {
 
 /** Restores as etcdutl does. */
 export async function restore(store: BackupStore, target: RestoreTarget = {}, id?: string): Promise<Restored> {
-  const history = chooseHistory(await readHistories(store), id);
+  const history = currentHistory(await readHistories(store), { ...target, history: id });
   const builder = new ModelBuilder();
   const unusable: string[] = [];
   const point = await restoreState({ store, history, target, builder, onUnusable: (name) => unusable.push(name) });

@@ -10,8 +10,9 @@ import { pathToFileURL } from "node:url";
 import { packageRoot } from "../platform/base/index.js";
 import { chooseSeeds } from "../platform/base/seed.test-support.js";
 import { runModel } from "./model-run.test-support.js";
+import { isLongRun } from "../platform/base/test-tier.test-support.js";
 
-const seedCount = process.env["LONG"] === "1" ? 2000 : 32;
+const seedCount = isLongRun() ? 2000 : 32;
 const regressionSeeds = [
   // The clock goes back within a log file that no head records.
   1570,

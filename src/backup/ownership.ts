@@ -7,6 +7,7 @@ import { endOf, type History } from "./catalog.js";
 import type { ClockStep } from "./head.js";
 import { digestOf, Lineage, type EntryDigest, type Segment } from "./lineage.js";
 import { readBatches, type EntriesPart } from "./log-file.js";
+import { isSuperseded } from "./superseding.js";
 import { readTail, type Tail } from "./tail.js";
 
 /** The member's committed Raft log. */
@@ -27,7 +28,10 @@ export interface Ownership {
   readonly clockSteps: readonly ClockStep[];
   /** The last known request in the history to continue, which its head file may not record yet. */
   readonly lastRequest: EntryDigest | null;
-  /** Backup histories that are not proven to come from the member's Raft log, and that it must not modify. */
+  /**
+   * Backup histories that are not proven to come from the member's Raft log, and that it must not modify. Those that
+   * this cluster has superseded are left out.
+   */
   readonly others: readonly History[];
   /** If true, the location belongs to another history, and the member must not write to it at all. */
   readonly isBlocked: boolean;
@@ -76,12 +80,13 @@ export class OwnershipCheck {
     const withVerdict = (verdict: Verdict): History[] =>
       histories.filter((history) => verdicts.get(history) === verdict);
     const own = withVerdict("own").toSorted((a, b) => (b.head?.end.index ?? 0) - (a.head?.end.index ?? 0));
-    const others = histories.filter((history) => !own.includes(history));
+    const others = histories.filter((history) => !own.includes(history) && !isSuperseded(history, this.#cluster));
     // Directories without a head file may be leftovers: early versions started a new directory for every backup history
     // and for every gap in the Raft log.
-    const foreign = withVerdict("foreign");
+    const foreign = withVerdict("foreign").filter((history) => others.includes(history));
     const isTaken =
-      foreign.some(({ head }) => head !== null) || (foreign.length > 0 && foreign.length === histories.length);
+      foreign.some(({ head }) => head !== null) ||
+      (foreign.length > 0 && foreign.length === own.length + others.length);
     const clockSteps = own.flatMap((history) => tails.get(history)!.clockSteps);
     return {
       own,

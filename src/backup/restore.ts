@@ -66,9 +66,11 @@ export function chooseHistory(histories: readonly History[], id: string | undefi
   if (matches.length === 1) return matches[0]!;
   if (histories.length === 0) throw new BackupError("the location holds no backup");
   const problem = id === undefined ? `${histories.length} histories` : `no history ${JSON.stringify(id)}`;
-  const choices = histories.map((history) => `\n  --history ${history.id} covers ${coverageText(history)}`);
-  throw new BackupError(`the location holds ${problem}; choose one:${choices.join("")}`);
+  throw new BackupError(`the location holds ${problem}; choose one:${choicesText(histories)}`);
 }
+
+export const choicesText = (histories: readonly History[]): string =>
+  histories.map((history) => `\n  --history ${history.id} covers ${coverageText(history)}`).join("");
 
 /** Builds the target state in `builder`, and returns which state that is. Throws BackupError. */
 export async function restoreState(options: RestoreOptions): Promise<Point> {

@@ -25,6 +25,7 @@ import {
   ConfigError,
   helpText,
   loadConfig,
+  withoutSecrets,
   LoadError,
   logRotation,
   memberAddress,
@@ -56,13 +57,14 @@ import {
   type EtcdServer,
   startServer,
   readRootPassword,
+  requestTimeoutMs,
   requireAuth,
 } from "../server/index.js";
 import { CertificateExpiry, openClientTls, openPeerTls, TlsError } from "../platform/tls/index.js";
 import { exitBySignal } from "./exit-by-signal.js";
 import { productVersion } from "./version.js";
 
-/** Time limit for a graceful shutdown, excluding the leadership transfer. After it, the process exits anyway. */
+/** Time limit for a graceful shutdown, excluding the wait for calls and the leadership transfer. */
 const stopMsMax = 1000;
 /** Additional shutdown time per GiB of database, for writing the key index checkpoint. */
 const stopMsMaxPerGiB = 10_000;
@@ -171,13 +173,13 @@ class Member {
   async start(config: Config): Promise<void> {
     this.#checkMemoryLimit(config);
     const fatal = (message: string, fields: Readonly<Record<string, unknown>>): never => this.fail(message, fields);
-    const dependencies = { logger: this.#logger, expiry: new CertificateExpiry(registry) };
+    const dependencies = { logger: this.#logger, expiry: new CertificateExpiry(registry), environment: process.env };
     const rootPassword = config.authRootPasswordFile === "" ? null : readRootPassword(config.authRootPasswordFile);
     const peerTls = openPeerTls(config, dependencies);
     const tls = openClientTls(config, dependencies);
     const api = startApi(config, {
       logger: this.#logger,
-      commandLine: process.argv.slice(1),
+      commandLine: withoutSecrets(process.argv.slice(1)),
       environment: process.env,
       fatal,
       tls,
@@ -199,7 +201,7 @@ class Member {
       config,
       network,
       environment: process.env,
-      methods: api.methodPaths,
+      methods: api.applyMethods,
       logger: this.#logger,
       dataDirHeld: () => api.dataDirHeld(),
       fatal,
@@ -290,15 +292,17 @@ class Member {
       exitBySignal(signal, wasReady);
     };
     const storeGiB = (this.#server?.applied.dbSizeInUse ?? 0) / 2 ** 30;
-    const deadlineTimer = setTimeout(exit, stopMsMax + leaveMsMax + storeGiB * stopMsMaxPerGiB);
-    await this.#close();
+    // As in etcd, calls in progress get one request timeout.
+    const callsMsMax = this.#server === null ? 0 : requestTimeoutMs(this.#server.config);
+    const deadlineTimer = setTimeout(exit, callsMsMax + stopMsMax + leaveMsMax + storeGiB * stopMsMaxPerGiB);
+    await this.#close(callsMsMax);
     clearTimeout(deadlineTimer);
     exit();
   }
 
-  async #close(): Promise<void> {
+  async #close(callsMsMax: number): Promise<void> {
     this.#server?.core.priority.stop();
-    await this.#api?.close();
+    await this.#api?.close(callsMsMax);
     await this.#server?.stop();
     this.#logger.info("closed etcd server");
   }
@@ -314,7 +318,7 @@ class Member {
     this.#logger.warn("server error", { error: "the member has been permanently removed from the cluster" });
     this.#logger.warn("data-dir used by this member must be removed");
     setTimeout(() => exitNow(0), stopMsMax).unref();
-    await this.#close();
+    await this.#close(0);
     this.#logger.flush();
     exitNow(0);
   }
@@ -334,7 +338,7 @@ async function main(): Promise<void> {
   process.on("SIGUSR1", () => member.setLogLevel("debug"));
   process.on("SIGUSR2", () => member.setLogLevel(levelAtStart));
   try {
-    checkHost(config);
+    checkHost(config, logger);
     scheduleWorkersAsBatch();
     if (config.enablePprof) await sampleHeap();
     await member.start(config);

@@ -42,18 +42,26 @@ export async function* renewals(
 /** A lease that this process keeps alive, and that expires soon after the process exits. */
 export class LeaseSession {
   readonly id: bigint;
+  readonly ttlMs: number;
   /**
    * Resolves when renewals stop for any reason: the lease has expired, or may have expired because the cluster is not
    * responding.
    */
   readonly ended: Promise<void>;
   readonly #lease: KeptLease;
+  readonly #renewalListeners: (() => void)[] = [];
   #end!: () => void;
 
   private constructor(channel: Channel, id: bigint, ttlMs: number, sinceMs: number) {
     this.id = id;
+    this.ttlMs = ttlMs;
+    const renewed = (): void => this.#renewalListeners.forEach((listener) => listener());
     this.ended = new Promise((resolve) => (this.#end = resolve));
-    this.#lease = keeperOn(channel).keep(id, { sinceMs, ttlMs, renewsAtOnce: true }, { lost: () => this.#end() });
+    this.#lease = keeperOn(channel).keep(
+      id,
+      { sinceMs, ttlMs, renewsAtOnce: true },
+      { renewed, lost: () => this.#end() },
+    );
   }
 
   /** Grants a lease of `TTL` seconds and starts renewing it. Throws EtcdError. */
@@ -66,6 +74,15 @@ export class LeaseSession {
   /** Whether the lease is being renewed and is certain not to have expired. */
   get isAlive(): boolean {
     return this.#lease.isAlive();
+  }
+
+  /** The `performance.now()` timestamp until which `isAlive` holds without another renewal. */
+  get aliveUntilMs(): number {
+    return this.#lease.aliveUntilMs();
+  }
+
+  onRenewal(listener: () => void): void {
+    this.#renewalListeners.push(listener);
   }
 
   /** Stops renewing the lease, without revoking it. */

@@ -37,20 +37,25 @@ export class Metrics {
     return this.#samples.get(name)?.reduce((sum, { value }) => sum + value, 0);
   }
 
-  /**
-   * Returns how many observations of a histogram are certain to exceed `seconds`, and how many there are in all. Only
-   * series with the given labels count.
-   */
-  countAbove(name: string, seconds: number, labels: Sample["labels"] = {}): { above: number; total: number } {
+  /** Returns the cumulative buckets of a histogram in ascending order. Only series with the given labels count. */
+  buckets(name: string, labels: Sample["labels"] = {}): [bound: number, count: number][] {
     const cumulative = new Map<number, number>();
     for (const sample of this.series(`${name}_bucket`)) {
       if (Object.entries(labels).some(([label, value]) => sample.labels[label] !== value)) continue;
       const bound = parseNumber(sample.labels["le"] ?? "");
       cumulative.set(bound, (cumulative.get(bound) ?? 0) + sample.value);
     }
-    const total = cumulative.get(Infinity) ?? 0;
-    const bound = Math.min(...[...cumulative.keys()].filter((each) => each >= seconds));
-    return { above: total - (cumulative.get(bound) ?? 0), total };
+    return [...cumulative].sort(([a], [b]) => a - b);
+  }
+
+  /**
+   * Returns how many observations of a histogram are certain to exceed `seconds`, and how many there are in all. Only
+   * series with the given labels count.
+   */
+  countAbove(name: string, seconds: number, labels: Sample["labels"] = {}): { above: number; total: number } {
+    const buckets = this.buckets(name, labels);
+    const total = buckets.find(([bound]) => bound === Infinity)?.[1] ?? 0;
+    return { above: total - (buckets.find(([bound]) => bound >= seconds)?.[1] ?? 0), total };
   }
 }
 

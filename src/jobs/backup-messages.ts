@@ -12,6 +12,8 @@ export interface BackupInit {
   readonly member: string;
   /** The cluster's ID in hex. */
   readonly cluster: string;
+  /** Where entries wait while the job is behind. */
+  readonly backlogDir: string;
   readonly intervalMs: number;
   readonly retentionMs: number;
   /** Whether to verify the newest stored snapshot. */
@@ -24,6 +26,8 @@ export type OpenedSnapshot = Omit<SnapshotStream, "chunks">;
 export type BackupRequest =
   /** Returns an `EntriesPart`, or null. See `BackupSource`. */
   | { readonly type: "entries"; readonly index: number }
+  /** Returns an array of `EntriesPart`. See `EntryBuffer`. */
+  | { readonly type: "overflow" }
   /** Returns the member's lineage, as an array of `Segment`. */
   | { readonly type: "lineage" }
   /** Returns an `EntryDigest`, or null. See `BackupSource`. */
@@ -42,6 +46,8 @@ export type FromBackup =
   | { readonly type: "request"; readonly id: number; readonly request: BackupRequest }
   | { readonly type: "corruption"; readonly problem: BackupFileProblem }
   | { readonly type: "checked" }
+  | { readonly type: "retain"; readonly index: number }
+  | { readonly type: "discarded"; readonly reason: string }
   | { readonly type: "state"; readonly state: BackupState };
 
 /** Messages from the main thread to the job. */

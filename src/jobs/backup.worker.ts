@@ -6,6 +6,7 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MessagePort } from "node:worker_threads";
 import {
+  Backlog,
   BackupError,
   BackupJob,
   historyIdBytes,
@@ -36,13 +37,27 @@ class MemberProxy implements BackupSource {
   readonly #port: MessagePort;
   readonly #pending = new Map<number, PendingRequest>();
   #id = 0;
+  readonly backlog: Backlog;
 
-  constructor(port: MessagePort) {
+  constructor(port: MessagePort, directory: string) {
     this.#port = port;
+    this.backlog = new Backlog({
+      directory,
+      member: {
+        entries: (index) => this.#request({ type: "entries", index }),
+        overflow: () => this.#request({ type: "overflow" }),
+        retainFrom: (index) => port.postMessage({ type: "retain", index } satisfies FromBackup),
+      },
+      onDiscard: (reason) => port.postMessage({ type: "discarded", reason } satisfies FromBackup),
+    });
   }
 
   entries(index: number): Promise<EntriesPart | null> {
-    return this.#request({ type: "entries", index });
+    return this.backlog.entries(index);
+  }
+
+  retainFrom(index: number): void {
+    this.backlog.retainFrom(index);
   }
 
   lineage(): Promise<readonly Segment[]> {
@@ -91,7 +106,7 @@ class MemberProxy implements BackupSource {
 export async function work({ init, port, startFlag }: Flagged<BackupTask>): Promise<void> {
   beginJob(startFlag);
   const { location, environment, member: writer, cluster, intervalMs, retentionMs } = init;
-  const member = new MemberProxy(port);
+  const member = new MemberProxy(port, init.backlogDir);
   const store = new IsolatedStore(location, { ...init.destination, environment, writer });
   const post = (message: FromBackup): void => port.postMessage(message);
   const job = new BackupJob({
@@ -115,8 +130,9 @@ export async function work({ init, port, startFlag }: Flagged<BackupTask>): Prom
       setTimeout(resolve, stopMsMax).unref();
     });
   });
-  await Promise.race([job.run(), stopTimeout]);
+  await Promise.race([job.run(), member.backlog.run(), stopTimeout]);
   port.close();
+  member.backlog.close();
   // The member starts no other job until this one returns, so there is never more than one store process.
   await store.close();
 }

@@ -3,7 +3,14 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import type { MessagePort } from "node:worker_threads";
 import type { Piscina } from "piscina";
-import { heapLimits, leaveRemovedDirectory, startThread, threadFile, type Logger } from "../platform/base/index.js";
+import {
+  checkRoomForThreads,
+  heapLimits,
+  leaveRemovedDirectory,
+  startThread,
+  threadFile,
+  type Logger,
+} from "../platform/base/index.js";
 import { hashPassword, verifyPassword } from "../platform/native/index.js";
 import type { StartRebuild } from "../storage/backend/index.js";
 import { SnapshotFileError, type SnapshotPosition } from "../storage/snap/index.js";
@@ -168,6 +175,7 @@ class ThreadPool {
     const aborter = new AbortController();
     this.#tasks.set(task.startFlag, aborter);
     try {
+      if (this.#tasks.size > this.#piscina.threads.length) checkRoomForThreads(1);
       leaveRemovedDirectory();
       const transferList = "port" in task ? [task.port] : [];
       return await this.#piscina.run(task, { transferList, signal: aborter.signal });

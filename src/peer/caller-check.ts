@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import type { Logger } from "../platform/base/index.js";
-import type { Member } from "../state/membership/index.js";
+import { urlsOf, type Member } from "../state/membership/index.js";
 import { claimOf, nonceOf } from "./caller-proof.js";
 import type { PeerHandler } from "./network.js";
 import { idOf, pathOf } from "./peer-client.js";
@@ -20,21 +20,10 @@ type ConfirmAt = (peerUrls: readonly string[], claim: string) => Promise<boolean
  * be limited.
  */
 const confirmationsMax = 16;
-/**
- * How long a member that lost its data may retry replacing itself, after an attempt that removed its old ID from the
- * cluster but failed to add the new one.
- */
-const replacementMsMax = 10 * 60_000;
-
-const urlsKey = (peerUrls: readonly string[]): string => peerUrls.toSorted().join();
 
 export class CallerCheck {
   readonly #confirmAt: ConfirmAt;
   readonly #logger: Logger;
-  /**
-   * Retry deadlines of the members that are replacing themselves after losing their data, by the member's peer URLs.
-   */
-  readonly #replacements = new Map<string, number>();
   #confirmations = 0;
 
   constructor(confirmAt: ConfirmAt, logger: Logger) {
@@ -53,22 +42,9 @@ export class CallerCheck {
    * Returns whether the request comes from the member with these peer URLs, which has lost its ID with its data. URLs
    * that no member has are rejected: their owner could otherwise add itself to the cluster.
    */
-  async mayReplace(local: PeerHandler, request: IncomingMessage, peerUrls: readonly string[]): Promise<boolean> {
-    const key = urlsKey(peerUrls);
-    for (const [urls, deadline] of this.#replacements)
-      if (deadline < performance.now()) this.#replacements.delete(urls);
-    const isMember = (await membersOf(local)).some((member) => urlsKey(member.peerURLs) === key);
-    if (!(isMember || this.#replacements.has(key)) || !(await this.#confirm(peerUrls, request))) return false;
-    if (isMember) this.#replacements.set(key, performance.now() + replacementMsMax);
-    return true;
-  }
-
-  /**
-   * Records that the member with these peer URLs has been replaced. From now on the URLs are accepted only if they are
-   * in the member list.
-   */
-  replaced(peerUrls: readonly string[]): void {
-    this.#replacements.delete(urlsKey(peerUrls));
+  async mayReplace(local: PeerHandler, request: IncomingMessage, peerURLs: readonly string[]): Promise<boolean> {
+    const isMember = (await membersOf(local)).some((member) => urlsOf(member) === urlsOf({ peerURLs }));
+    return isMember && this.#confirm(peerURLs, request);
   }
 
   logRejection(request: IncomingMessage): void {

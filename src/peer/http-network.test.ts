@@ -16,6 +16,7 @@ import { message, ofKind } from "./messages.test-support.js";
 import type { Message, SnapshotMessage } from "../raft/index.js";
 import { HttpNetwork } from "./http-network.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
+import { identityHeaders } from "./peer-client.js";
 import type { PeerRpcResponse, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 import { MessageType } from "./wire-message.js";
 
@@ -629,7 +630,7 @@ describe("members on real sockets", () => {
       { ...b.member, id: 2n ** 64n - 1n, isLearner: true },
     ];
     b.responses = {
-      version: { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants: true, backsUp: true } },
+      version: { value: { server: "3.7.5", cluster: "3.7.0", runsEtcdTs: true, backsUp: true } },
       members: { value: { clusterId, members } },
       hashKv: { value },
       renewLease: { value: null },
@@ -661,17 +662,26 @@ describe("members on real sockets", () => {
     assert.equal(await call({ topic: "renewLease", id: 1n }), null, "a member that is not the leader cannot respond");
   });
 
-  test("sends LMDB snapshots only to a peer whose latest stream advertised support", async () => {
+  test("sends LMDB snapshots only to a peer whose latest stream came from etcd-ts", async () => {
     const [a, b] = await pair();
     await a.network.close();
-    for (const advertised of ["", "lmdb", ""]) {
-      const headers = { ...etcdHeaders, "X-Raft-To": "2", "X-Etcd-Ts-Snapshot": advertised };
+    for (const isOurs of [false, true, false]) {
+      const headers = { ...etcdHeaders, "X-Raft-To": "2", ...(isOurs && { "X-Etcd-Ts": "tenants" }) };
       const streamRequest = request({ host, port: b.port, path: "/raft/stream/message/1", headers, agent: false });
       streamRequest.end();
       const [response] = (await once(streamRequest, "response")) as [IncomingMessage];
       response.on("error", () => {});
-      assert.equal(b.network.acceptsLmdb(a.memberId), advertised !== "");
+      assert.equal(b.network.acceptsLmdb(a.memberId), isOurs);
     }
+  });
+
+  test("sends the headers from which release 6b2ddb57 learns what a peer supports", () => {
+    const headers = identityHeaders({ memberId: 1n, clusterId: 1n, peerUrls: [], requiresEtcdTs: true });
+    const names = ["", "-Snapshot", "-Relay", "-Replace", "-Conditions", "-Report"].map((name) => `X-Etcd-Ts${name}`);
+    assert.deepEqual(
+      [...names, "X-Min-Cluster-Version"].map((name) => headers[name]),
+      ["tenants", "lmdb", "1", "1", "1", "true", "99.0.0"],
+    );
   });
 
   test("disconnects a peer without support when a replacement starts", async () => {
@@ -681,7 +691,7 @@ describe("members on real sockets", () => {
     const streamRequest = request({ host, port: b.port, path: "/raft/stream/message/1", headers, agent: false });
     streamRequest.end();
     const [response] = (await once(streamRequest, "response")) as [IncomingMessage];
-    assert.equal(b.network.supportsReplacement(a.memberId), false);
+    assert.equal(b.network.runsEtcdTs(a.memberId), false);
     b.network.requireReplacement(true);
     await assert.rejects(response.toArray(), /aborted/);
   });
@@ -711,11 +721,12 @@ describe("members on real sockets", () => {
     assert.deepEqual(await get("/raft/stream/message/9", etcdHeaders), [412, "incompatible version\n"]);
     const ours = { ...etcdHeaders, "X-Min-Cluster-Version": "99.0.0", "X-Etcd-Ts": "tenants" };
     assert.deepEqual(await get("/raft/stream/message/9", ours), [404, "error sender not found\n"]);
-    // So do earlier releases, until a member is being replaced.
     b.network.requireReplacement(true);
-    assert.deepEqual(await get("/raft/stream/message/9", ours), [412, "incompatible version\n"]);
-    const current = { ...ours, "X-Min-Cluster-Version": "99.1.0", "X-Etcd-Ts-Replace": "1" };
-    assert.deepEqual(await get("/raft/stream/message/9", current), [404, "error sender not found\n"]);
+    b.network.requireTenants(false);
+    assert.deepEqual(await get("/raft/stream/message/9", etcdHeaders), [412, "incompatible version\n"]);
+    const previousRelease = { ...ours, "X-Min-Cluster-Version": "99.1.0" };
+    for (const headers of [ours, previousRelease])
+      assert.deepEqual(await get("/raft/stream/message/9", headers), [404, "error sender not found\n"]);
     const [status, text] = await get("/raft/probing", {});
     assert.equal(status, 200);
     assert.equal((JSON.parse(text) as { OK: boolean }).OK, true);
@@ -770,19 +781,17 @@ test("a peer replaces a member on request, or returns the original error", async
   const { peerURLs } = requester.member;
   const replace = (): Promise<PeerRpcResponse<"replaceMember">> =>
     new Promise((resolve) =>
-      requester.network.sendRequest(a.member, { topic: "replaceMember", peerURLs, keepsUnstarted: true }, resolve),
+      requester.network.sendRequest(a.member, { topic: "replaceMember", peerURLs, formerId: 2n }, resolve),
     );
   a.responses.replaceMember = { error: new ErrUnhealthy() };
   const rejected = await replace();
   assert.ok(rejected !== null && "error" in rejected && rejected.error instanceof ErrUnhealthy);
-  // The first attempt removed the member, and failed to add its successor.
-  a.responses = {
-    members: { value: { clusterId, members: [a.member] } },
-    replaceMember: { value: 0xfedc_ba98_7654_3210n },
-  };
+  a.responses.replaceMember = { value: 0xfedc_ba98_7654_3210n };
   assert.deepEqual(await replace(), { value: 0xfedc_ba98_7654_3210n });
-  assert.deepEqual(a.requests.at(-1), { topic: "replaceMember", peerURLs, keepsUnstarted: true });
-  assert.equal(await replace(), null, "after a completed replacement, only a listed member may request another");
+  assert.deepEqual(a.requests.at(-1), { topic: "replaceMember", peerURLs, formerId: 2n });
+  a.responses.members = { value: { clusterId, members: [a.member] } };
+  const unlisted = await replace();
+  assert.ok(unlisted !== null && "error" in unlisted, "a rejection does not pass for an unknown route");
 });
 
 test("a caller that impersonates a member can neither fetch the database nor replace a member", async () => {
@@ -794,10 +803,10 @@ test("a caller that impersonates a member can neither fetch the database nor rep
   for (const id of [1n, 2n, 3n]) assert.equal(await impostor.network.fetchStore(a.member, id), null);
   const [own, other] = [impostor.member.peerURLs, member.member.peerURLs];
   for (const peerURLs of [own, other, [...other, ...own], []]) {
-    const response = await new Promise((resolve) =>
-      impostor.network.sendRequest(a.member, { topic: "replaceMember", peerURLs }, resolve),
+    const response = await new Promise<PeerRpcResponse<"replaceMember">>((resolve) =>
+      impostor.network.sendRequest(a.member, { topic: "replaceMember", peerURLs, formerId: 2n }, resolve),
     );
-    assert.equal(response, null, peerURLs.join());
+    assert.match(response !== null && "error" in response ? response.error.message : "", /no member has confirmed/);
   }
   // A download also probes the peer with requests for its version.
   const topics = a.requests.map(({ topic }) => topic).filter((topic) => topic !== "version");

@@ -18,7 +18,7 @@ import { PeerAgent, PeerDialer } from "./peer-dialer.js";
 import { PeerServer, type PeerStreams } from "./peer-server.js";
 import { PeerTls } from "./peer-tls.js";
 import { callPeer, confirmAt, type PeerRpcOptions } from "./peer-rpc-client.js";
-import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerRpcResponse, PeerTopic } from "./peer-rpc.js";
+import type { MemberView, PeerRpcCallback, PeerRpcRequest, PeerRpcResponse, PeerTopic } from "./peer-rpc.js";
 import { RemotePeer } from "./remote-peer.js";
 import { fetchStore } from "./store-download.js";
 import type { StreamKind } from "./stream-codec.js";
@@ -111,20 +111,18 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
   attach(member: PeerHandler): void {
     const { memberId, clusterId, guard } = member;
     this.#member = member;
-    const { requiresTenants, requiresReplacement } = this;
     this.#local = {
       memberId,
       clusterId,
       peerUrls: this.#options.peerUrls,
-      requiresTenants,
-      requiresReplacement,
+      requiresEtcdTs: this.requiresTenants || this.requiresReplacement,
       guard,
     };
     this.#server.attach(member);
   }
 
-  announceFounder(founder: Founder): void {
-    this.#server.announceFounder(founder);
+  announce(view: MemberView): void {
+    this.#server.announce(view);
   }
 
   setMembers(peers: readonly Member[]): void {
@@ -199,22 +197,17 @@ export class HttpNetwork implements PeerNetwork, PeerStreams {
 
   requireTenants(isRequired: boolean): void {
     this.requiresTenants = isRequired;
-    if (this.#local !== null) this.#local.requiresTenants = isRequired;
+    if (this.#local !== null) this.#local.requiresEtcdTs = isRequired || this.requiresReplacement;
   }
 
   requireReplacement(isRequired: boolean): void {
     this.requiresReplacement = isRequired;
-    if (this.#local !== null) this.#local.requiresReplacement = isRequired;
-    if (isRequired)
-      for (const peer of this.#peers.values()) if (peer.supportsReplacement === false) peer.closeStreams();
+    if (this.#local !== null) this.#local.requiresEtcdTs = isRequired || this.requiresTenants;
+    if (isRequired) for (const peer of this.#peers.values()) if (peer.runsEtcdTs === false) peer.closeStreams();
   }
 
-  supportsReplacement(id: bigint): boolean | null {
-    return this.#peers.get(id)?.supportsReplacement ?? null;
-  }
-
-  supportsConditions(id: bigint): boolean {
-    return this.#peers.get(id)?.supportsConditions === true;
+  runsEtcdTs(id: bigint): boolean | null {
+    return this.#peers.get(id)?.runsEtcdTs ?? null;
   }
 
   acceptsLmdb(id: bigint): boolean {

@@ -20,8 +20,8 @@ export { NoNetwork } from "./no-network.js";
 export type { PeerGuard, PeerHandler, PeerNetwork, PeerReport, SnapshotBytes } from "./network.js";
 export type {
   BidVerdict,
-  ClusterMembers,
   LeaseStatus,
+  MemberView,
   PeerRpcResponse,
   PeerRpcCallback,
   PeerHash,

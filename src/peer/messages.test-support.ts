@@ -22,6 +22,7 @@ const defaults: { readonly [K in MessageKind]: MessageOf<K> } = {
     receivedIndex: 0,
     receivedTerm: 0,
     hasGap: false,
+    isBacklogged: false,
   },
   voteRequest: { kind: "voteRequest", ...inTerm, isPreVote: false, isTransfer: false, lastIndex: 0, lastTerm: 0 },
   voteResponse: { kind: "voteResponse", ...inTerm, isPreVote: false, isGranted: true },

@@ -5,7 +5,7 @@
 import type { WalHandle } from "../platform/native/index.js";
 import type { Member } from "../state/membership/index.js";
 import type { Acknowledgment, Message, SnapshotMessage } from "../raft/index.js";
-import type { Founder, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
+import type { MemberView, PeerRpcCallback, PeerRpcRequest, PeerTopic } from "./peer-rpc.js";
 
 /**
  * The bytes of a snapshot file, in bbolt format or, for a peer that supports it, LMDB format. Can be iterated only
@@ -20,8 +20,8 @@ export interface PeerNetwork {
    * `sendRequest`, through which it learns its own identity.
    */
   attach(member: PeerHandler): void;
-  /** Tells peers that ask, until `attach`, that this member has no data and would bootstrap a cluster with these IDs. */
-  announceFounder(founder: Founder): void;
+  /** Sets the response to peers that ask for this member's view before `attach`. All other requests wait. */
+  announce(view: MemberView): void;
   /** Sets the peers to connect to. Called at startup and after each membership change. */
   setMembers(peers: readonly Member[]): void;
   /** Queues a Raft message, other than a snapshot, for the next `flush`. It is dropped if there is no room for it. */
@@ -56,10 +56,11 @@ export interface PeerNetwork {
   requireTenants(isRequired: boolean): void;
   /** Sets whether to reject and disconnect peers that cannot apply the entries that replace a member. */
   requireReplacement(isRequired: boolean): void;
-  /** Returns whether peer `id` could apply those entries when it last connected, or null if it has not connected. */
-  supportsReplacement(id: bigint): boolean | null;
-  /** Returns whether peer `id`, when it last connected, observed the conditions in the context of a membership change. */
-  supportsConditions(id: bigint): boolean;
+  /**
+   * Returns whether peer `id` ran etcd-ts when it last connected, or null if it has not connected. etcd cannot apply
+   * those entries, and ignores the conditions in the context of a membership change.
+   */
+  runsEtcdTs(id: bigint): boolean | null;
   /** Returns whether peer `id` is connected and accepts an LMDB file as a snapshot. etcd members do not. */
   acceptsLmdb(id: bigint): boolean;
   /**
@@ -86,8 +87,11 @@ export interface PeerGuard {
   claim(): string;
   /** Returns the report to include in the response to a probe. */
   report(): PeerReport;
-  /** Returns whether to accept a Raft request with this claim. */
-  admits(claim: string | undefined): boolean;
+  /**
+   * Returns whether to handle a Raft request with this claim. If the sender's ID has been removed, that means telling it
+   * so.
+   */
+  admits(claim: string | undefined, sender: { readonly isRemoved: boolean }): boolean;
   /** Called with what peer `id` has responded to a probe or to a stream request, before any message of that stream. */
   reported(id: bigint, report: PeerReport): void;
   /** Returns whether to drop the Raft messages to and from peer `id`. */
@@ -121,8 +125,8 @@ export interface PeerHandler {
    * the removal.
    */
   isRemoved(id: bigint): boolean;
-  /** Called when a peer reports that this member was removed from the cluster. */
-  removed(): void;
+  /** Called when peer `id` reports that this member was removed from the cluster. */
+  removed(id: bigint): void;
   /** Handles a peer RPC, and calls `done` with the response. */
   handleRequest<T extends PeerTopic>(request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void;
 }

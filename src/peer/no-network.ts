@@ -15,7 +15,7 @@ export class NoNetwork implements PeerNetwork {
 
   attach(): void {}
 
-  announceFounder(): void {}
+  announce(): void {}
 
   setMembers(): void {}
 
@@ -53,12 +53,8 @@ export class NoNetwork implements PeerNetwork {
 
   requireReplacement(): void {}
 
-  supportsReplacement(): null {
+  runsEtcdTs(): null {
     return null;
-  }
-
-  supportsConditions(): boolean {
-    return false;
   }
 
   acceptsLmdb(): boolean {

@@ -21,17 +21,16 @@ import type { PeerDialer } from "./peer-dialer.js";
 /** The oldest cluster version that this server can join. */
 export const minClusterVersion = "3.0.0";
 /**
- * Value of the X-Min-Cluster-Version header while the cluster has tenant settings (etcd-ts's quotas and rate limits).
- * etcd members, which cannot enforce them, reject a peer that requires such a new cluster version.
+ * Value of the X-Min-Cluster-Version header while all peers must run etcd-ts. etcd members reject a peer that requires
+ * such a new cluster version. etcd-ts accepts any minor version of it, because release 6b2ddb57 also sends 99.1.0.
  */
-export const minClusterVersionOfTenants = "99.0.0";
-/** Likewise while a member is being replaced. Earlier releases accept only the value above, so they too reject this. */
-export const minClusterVersionOfReplacement = "99.1.0";
+export const minClusterVersionOfEtcdTs = "99.0.0";
 
 /**
- * Headers that etcd-ts adds to its requests and responses to advertise its extensions: tenant settings, LMDB
- * snapshots, relaying, replacement and conditional membership changes. Each has its own header, because earlier etcd-ts
- * versions compare the first header's value exactly.
+ * Headers that etcd-ts adds to its requests and responses. The first distinguishes it from etcd, and is the only one
+ * that a member reads. Release 6b2ddb57 compares the exact value of each, so all must be sent for as long as a cluster
+ * can roll from it. Without them, it would take this member for etcd: it would reject it during a replacement, and
+ * withhold LMDB snapshots, relaying and the reports of the divergence check.
  */
 export const extensionHeaders = {
   "X-Etcd-Ts": "tenants",
@@ -39,16 +38,13 @@ export const extensionHeaders = {
   "X-Etcd-Ts-Relay": "1",
   "X-Etcd-Ts-Replace": "1",
   "X-Etcd-Ts-Conditions": "1",
+  "X-Etcd-Ts-Report": "true",
 } as const;
-export const advertisesTenants = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts"] === "tenants";
-export const advertisesLmdb = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-snapshot"] === "lmdb";
-export const advertisesRelay = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-relay"] === "1";
-export const advertisesReplacement = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-replace"] === "1";
-export const advertisesConditions = (headers: IncomingHttpHeaders): boolean => headers["x-etcd-ts-conditions"] === "1";
+export const isFromEtcdTs = (headers: IncomingHttpHeaders): boolean => "x-etcd-ts" in headers;
 /** The header that carries `ifReady` in a request for a promotion. */
 export const ifReadyHeader = "x-etcd-ts-if-ready";
-/** Carries `keepsUnstarted` of a request to /members/replace. */
-export const keepsUnstartedHeader = "x-etcd-ts-keep-learner";
+/** The header that carries `formerId` in a request to /members/replace. */
+export const formerIdHeader = "x-etcd-ts-former-id";
 /** The header that asks a peer to pass a lease request on to the member with this ID. */
 export const relayToHeader = "x-etcd-ts-relay-to";
 
@@ -58,19 +54,13 @@ export interface LocalMember {
   readonly clusterId: bigint;
   /** The member's advertised peer URLs. */
   readonly peerUrls: readonly string[];
-  /**
-   * Whether peers must support tenant settings (etcd-ts's quotas and rate limits). See `PeerNetwork.requireTenants`.
-   */
-  requiresTenants: boolean;
-  /** See `PeerNetwork.requireReplacement`. */
-  requiresReplacement?: boolean;
+  /** Whether etcd members are rejected. See `PeerNetwork.requireTenants` and `requireReplacement`. */
+  requiresEtcdTs: boolean;
   readonly guard?: PeerGuard | undefined;
 }
 
 /** The header that carries `PeerGuard.claim`. */
 export const historyHeader = "x-etcd-ts-history";
-/** The header with which a probe asks for `PeerGuard.report`. Earlier releases could not read a response that long. */
-export const reportHeader = "x-etcd-ts-report";
 
 export function historyHeaders({ guard }: Pick<LocalMember, "guard">): Record<string, string> {
   return guard === undefined ? {} : { [historyHeader]: guard.claim() };
@@ -78,12 +68,11 @@ export function historyHeaders({ guard }: Pick<LocalMember, "guard">): Record<st
 
 /** Returns the headers that identify the local member in each request. */
 export function identityHeaders(local: LocalMember): OutgoingHttpHeaders {
-  const { memberId, clusterId, peerUrls, requiresTenants, requiresReplacement = false } = local;
-  const otherwise = requiresTenants ? minClusterVersionOfTenants : minClusterVersion;
+  const { memberId, clusterId, peerUrls, requiresEtcdTs } = local;
   return {
     "X-Server-From": memberIdText(memberId),
     "X-Server-Version": serverVersionText,
-    "X-Min-Cluster-Version": requiresReplacement ? minClusterVersionOfReplacement : otherwise,
+    "X-Min-Cluster-Version": requiresEtcdTs ? minClusterVersionOfEtcdTs : minClusterVersion,
     "X-Etcd-Cluster-ID": memberIdText(clusterId),
     "X-PeerURLs": peerUrls.join(","),
     ...extensionHeaders,

@@ -18,20 +18,21 @@ import {
 } from "../proto/index.js";
 import type { CallerCheck } from "./caller-check.js";
 import { formatMaintenanceReport } from "./maintenance-report.js";
+import { formatMemberView } from "./member-view.js";
 import type { PeerHandler } from "./network.js";
 import {
   BodyTooLargeError,
+  formerIdHeader,
   historyHeaders,
   idOf,
   idsOf,
   ifReadyHeader,
-  keepsUnstartedHeader,
   pathOf,
-  advertisesTenants,
+  isFromEtcdTs,
   wholeBody,
 } from "./peer-client.js";
 import * as words from "./peer-error-texts.js";
-import { founderPath, type Founder, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
+import { viewPath, type MemberView, type PeerRpcRequest, type PeerRpcResponse, type PeerTopic } from "./peer-rpc.js";
 
 const bodyBytesMax = 1 << 16;
 
@@ -100,7 +101,6 @@ async function version(member: PeerHandler): Promise<PeerResponse> {
   // The storage version follows the cluster version.
   const storage = cluster === "not_decided" ? "unknown" : cluster;
   const response = jsonBody(JSON.stringify({ etcdserver: server, etcdcluster: cluster, storage }));
-  if (backsUp === undefined) return response;
   return { ...response, headers: { "X-Etcd-Ts-Backup": String(backsUp), ...historyHeaders(member) } };
 }
 
@@ -138,18 +138,14 @@ async function readiness(member: PeerHandler, request: IncomingMessage): Promise
   if (typeof index !== "number" || voters === null) return errorResponse(400, "error unmarshalling request");
   const result = await callHandler(member, { topic: "readiness", index, voters });
   if (result === null || "error" in result || result.value === null) return internalError;
-  const { appliedIndex, unreached } = result.value;
-  return jsonBody(JSON.stringify({ appliedIndex, unreached: unreached.map(memberIdText) }));
+  return jsonBody(JSON.stringify({ ...result.value, unreached: result.value.unreached.map(memberIdText) }));
 }
 
-export function founderResponse({ memberId, clusterId }: Founder): PeerResponse {
-  return jsonBody(JSON.stringify({ memberId: memberIdText(memberId), clusterId: memberIdText(clusterId) }));
-}
+export const viewResponse = (view: MemberView): PeerResponse => jsonBody(formatMemberView(view));
 
-async function founder(member: PeerHandler): Promise<PeerResponse> {
-  const result = await callHandler(member, { topic: "founder" });
-  if (result === null || "error" in result) return internalError;
-  return result.value === null ? pathNotFound : founderResponse(result.value);
+async function view(member: PeerHandler): Promise<PeerResponse> {
+  const result = await callHandler(member, { topic: "view" });
+  return result === null || "error" in result || result.value === null ? internalError : viewResponse(result.value);
 }
 
 async function downgradeEnabled(member: PeerHandler): Promise<PeerResponse> {
@@ -213,11 +209,10 @@ async function replaceMember(
   if (!Array.isArray(peerURLs) || !peerURLs.every((url) => typeof url === "string"))
     return errorResponse(400, "error unmarshalling request");
   if (!(await callers.mayReplace(member, request, peerURLs))) return unconfirmedCaller(callers, request);
-  const keepsUnstarted = keepsUnstartedHeader in request.headers;
-  const result = await callHandler(member, { topic: "replaceMember", peerURLs, keepsUnstarted });
+  const formerId = idOf(request.headers[formerIdHeader]);
+  const result = await callHandler(member, { topic: "replaceMember", peerURLs, formerId });
   if (result === null) return internalError;
   if ("error" in result) return errorResponse(412, result.error.message);
-  callers.replaced(peerURLs);
   return { status: 200, body: String(result.value) };
 }
 
@@ -250,7 +245,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
   "/members": ["GET", members],
   "/version": ["GET", version],
   "/downgrade/enabled": ["GET", downgradeEnabled],
-  [founderPath]: ["GET", founder],
+  [viewPath]: ["GET", view],
   "/members/bid": ["POST", bid],
   "/members/hashkv": ["GET", hashKv],
   "/members/health": ["GET", health],
@@ -264,7 +259,7 @@ const routes: Readonly<Record<string, readonly [method: string, route: Route]>> 
 
 /** etcd has no such routes, so they exist only for callers that identify as etcd-ts. */
 const extensionPaths: ReadonlySet<string> = new Set([
-  founderPath,
+  viewPath,
   "/members/bid",
   "/members/readiness",
   "/members/replace",
@@ -281,7 +276,7 @@ export async function handlePeerRpc(
 ): Promise<PeerResponse> {
   const path = pathOf(request);
   const found = routes[path.startsWith("/members/promote/") ? "/members/promote/" : path];
-  if (found === undefined || (extensionPaths.has(path) && !advertisesTenants(request.headers))) return pathNotFound;
+  if (found === undefined || (extensionPaths.has(path) && !isFromEtcdTs(request.headers))) return pathNotFound;
   const [method, route] = found;
   if (request.method !== method) return methodNotAllowed(method);
   try {

@@ -17,15 +17,15 @@ import {
   encodeLeaseInternalRequest,
   encodeLeaseKeepAliveRequest,
 } from "../proto/index.js";
+import { parseMemberView } from "./member-view.js";
 import { confirmPath, type OwnRequests } from "./caller-proof.js";
 import { parseMaintenanceReport } from "./maintenance-report.js";
 import {
-  advertisesTenants,
+  isFromEtcdTs,
+  formerIdHeader,
   historyHeader,
-  idOf,
   idsOf,
   ifReadyHeader,
-  keepsUnstartedHeader,
   PeerUrls,
   wholeBody,
   type PeerRequest,
@@ -41,8 +41,8 @@ import {
 } from "./peer-error-texts.js";
 import {
   bidVerdicts,
-  founderPath,
   peerHealths,
+  viewPath,
   type PeerRpcRequest,
   type PeerRpcResponse,
   type PeerTopic,
@@ -77,13 +77,11 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     read: ({ status, headers, body }) => {
       if (status !== 200) return null;
       const { etcdserver, etcdcluster } = json(body);
-      const knowsTenants = advertisesTenants(headers);
-      // An etcd member sends no X-Etcd-Ts headers, and does not run continuous backup.
-      const backup = knowsTenants ? headers["x-etcd-ts-backup"] : "false";
-      const backsUp = backup === undefined ? {} : { backsUp: backup === "true" };
+      const runsEtcdTs = isFromEtcdTs(headers);
+      const backsUp = headers["x-etcd-ts-backup"] === "true";
       const claim = historyHeader in headers ? { claim: String(headers[historyHeader]) } : {};
       return {
-        value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), knowsTenants, ...backsUp, ...claim },
+        value: { server: textOf(etcdserver), cluster: textOf(etcdcluster), runsEtcdTs, backsUp, ...claim },
       };
     },
   },
@@ -161,14 +159,15 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
     },
   },
   replaceMember: {
-    request: ({ peerURLs, keepsUnstarted }) => ({
+    request: ({ peerURLs, formerId }) => ({
       method: "POST",
       path: "/members/replace",
-      headers: { ...(keepsUnstarted && { [keepsUnstartedHeader]: "1" }) },
+      headers: { ...(formerId !== null && { [formerIdHeader]: memberIdText(formerId) }) },
       body: JSON.stringify(peerURLs),
     }),
     read: ({ status, text }) => {
-      if (status === 412) return { error: errorOf(GrpcCode.Unavailable, text) };
+      if (status === 404) return { value: null };
+      if (status === 401 || status === 412) return { error: errorOf(GrpcCode.Unavailable, text) };
       return status === 200 ? { value: BigInt(text) } : null;
     },
   },
@@ -208,17 +207,15 @@ const codecs: { readonly [T in PeerTopic]: RpcCodec<T> } = {
       if (status !== 200) return null;
       const fields = json(body);
       const unreached = idsOf(fields["unreached"]);
-      return unreached && { value: { appliedIndex: numberOf(fields["appliedIndex"]), unreached } };
+      const lacksLineage = fields["lacksLineage"] === true;
+      return unreached && { value: { appliedIndex: numberOf(fields["appliedIndex"]), unreached, lacksLineage } };
     },
   },
-  founder: {
-    request: () => ({ method: "GET", path: founderPath }),
+  view: {
+    request: () => ({ method: "GET", path: viewPath }),
     read: ({ status, body }) => {
       if (status === 404) return { value: null };
-      if (status !== 200) return null;
-      const ids = json(body);
-      const [memberId, clusterId] = [idOf(textOf(ids["memberId"])), idOf(textOf(ids["clusterId"]))];
-      return memberId === null || clusterId === null ? null : { value: { memberId, clusterId } };
+      return status === 200 ? { value: parseMemberView(json(body)) } : null;
     },
   },
   downgradeEnabled: {
@@ -300,7 +297,7 @@ export async function confirmAt(
   const responses = await Promise.all(
     peerUrls.map((url) => sendOnce(new PeerUrls([url], dialer), request, limits).catch(() => null)),
   );
-  return responses.some((response) => response?.status === 204 && advertisesTenants(response.headers));
+  return responses.some((response) => response?.status === 204 && isFromEtcdTs(response.headers));
 }
 
 /** Parses a response, and returns null if it is malformed. A peer's response is untrusted input. */

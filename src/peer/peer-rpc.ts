@@ -12,19 +12,15 @@ interface MemberVersions {
   readonly server: string;
   /** Cluster version, such as "3.7.0", or "not_decided" before there is one. */
   readonly cluster: string;
-  /** Whether the member enforces tenant settings (etcd-ts's quotas and rate limits). etcd members do not. */
-  readonly knowsTenants: boolean;
-  /**
-   * Whether the member makes backups while it is the leader. Absent for early builds of etcd-ts, which do not report
-   * it.
-   */
-  readonly backsUp?: boolean;
+  readonly runsEtcdTs: boolean;
+  /** Whether the member makes backups while it is the leader. */
+  readonly backsUp: boolean;
   /** See `PeerGuard.claim`. */
   readonly claim?: string;
 }
 
 /** Response of GET /members, with the cluster ID from the response headers. */
-export interface ClusterMembers {
+interface ClusterMembers {
   readonly clusterId: bigint;
   /** The members, sorted by ID. */
   readonly members: readonly Member[];
@@ -49,12 +45,20 @@ export interface LeaseStatus {
   readonly keys: readonly Uint8Array[];
 }
 
-export const founderPath = "/members/founder";
+export const viewPath = "/members/view";
 
-/** Response of GET /members/founder: the IDs with which a member takes part in the bootstrap of a new cluster. */
-export interface Founder {
+/** Response of GET /members/view: what a process knows about its cluster. Until Raft runs, it lists no members. */
+export interface MemberView extends ClusterMembers {
   readonly memberId: bigint;
-  readonly clusterId: bigint;
+  /** The cluster ID that follows from the process's --initial-cluster, whatever its data says. */
+  readonly configuredId: bigint;
+  /** True while the process waits to bootstrap a cluster, and from then until it sees an election. */
+  readonly isFounding: boolean;
+  /** The member ID of its leader, or 0n. */
+  readonly leaderId: bigint;
+  readonly appliedIndex: number;
+  /** The member IDs that are known to have run, or that have been removed. */
+  readonly usedIds: readonly bigint[];
 }
 
 /**
@@ -74,6 +78,8 @@ export interface ReadinessReport {
   readonly appliedIndex: number;
   /** The requested voters that did not respond to the member. */
   readonly unreached: readonly bigint[];
+  /** Whether the member has yet to obtain the ID of the cluster's lineage. */
+  readonly lacksLineage?: boolean;
 }
 
 /** The request parameters and the response type of each peer RPC, keyed by the RPC's name (its topic). */
@@ -122,20 +128,17 @@ interface Topics {
     readonly response: LeaseStatus | null;
   };
   /**
-   * POST /members/replace, an etcd-ts extension. Reports that the member with these URLs has lost its data, and returns
-   * the ID of the learner that replaces it. With `keepsUnstarted`, it does not replace a member that has never started.
+   * POST /members/replace, an etcd-ts extension. Reports that member `formerId`, which has these URLs, has lost its
+   * data. Returns the ID of the member that replaces it, or null if the peer does not have this route (404).
    */
   replaceMember: {
-    readonly request: { readonly peerURLs: readonly string[]; readonly keepsUnstarted?: boolean };
-    readonly response: bigint;
+    readonly request: { readonly peerURLs: readonly string[]; readonly formerId: bigint | null };
+    readonly response: bigint | null;
   };
   /** GET /members/maintenance, an etcd-ts extension. Returns null if the peer does not have this route (404). */
   maintenance: { readonly request: object; readonly response: MaintenanceReport | null };
-  /**
-   * GET /members/founder, an etcd-ts extension. Returns null unless the peer knows of no history: it is waiting to
-   * bootstrap a cluster, or has done so and has not seen an election yet.
-   */
-  founder: { readonly request: object; readonly response: Founder | null };
+  /** GET /members/view, an etcd-ts extension. Returns null if the peer does not have this route (404). */
+  view: { readonly request: object; readonly response: MemberView | null };
   /** GET /members/health, an etcd-ts extension. Returns null if the peer does not have this route (404). */
   health: { readonly request: object; readonly response: PeerHealth | null };
   /**

@@ -19,27 +19,21 @@ import { fromLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler } from "./network.js";
 import type { PeerAddress } from "./peer-address.js";
 import {
-  advertisesConditions,
-  advertisesLmdb,
-  advertisesRelay,
   historyHeader,
   historyHeaders,
   httpHead,
   relayToHeader,
-  reportHeader,
   idOf,
   minClusterVersion,
-  minClusterVersionOfReplacement,
-  minClusterVersionOfTenants,
+  minClusterVersionOfEtcdTs,
   extensionHeaders,
   pathOf,
-  advertisesReplacement,
-  advertisesTenants,
+  isFromEtcdTs,
   wholeBody,
 } from "./peer-client.js";
 import {
   errorResponse,
-  founderResponse,
+  viewResponse,
   handlePeerRpc,
   methodNotAllowed,
   pathNotFound,
@@ -47,7 +41,7 @@ import {
   type PeerResponse,
   type RpcHandler,
 } from "./peer-routes.js";
-import { founderPath, type Founder, type PeerRpcCallback, type PeerRpcRequest, type PeerTopic } from "./peer-rpc.js";
+import { viewPath, type MemberView, type PeerRpcCallback, type PeerRpcRequest, type PeerTopic } from "./peer-rpc.js";
 import type { PeerTls } from "./peer-tls.js";
 import {
   clusterMismatch,
@@ -105,7 +99,8 @@ export class PeerServer {
   readonly #options: PeerServerOptions;
   readonly #servers: Server[] = [];
   #member: PeerHandler | null = null;
-  #founder: Founder | null = null;
+  /** The response to GET /members/view until `attach`. */
+  #announced: MemberView | null = null;
   readonly #waiting = new Set<() => void>();
   readonly #snapshotBodies = new WeakMap<IncomingMessage, SnapshotBody>();
   #stores = 0;
@@ -123,11 +118,13 @@ export class PeerServer {
     const options = { requestTimeout: 0, headersTimeout: headersMsMax, noDelay: true };
     const server = createServer(options, (request, httpResponse) => {
       this.#limitDuration(request);
+      // Only a web page sends this header.
+      if (request.headers.origin !== undefined) return void httpResponse.writeHead(403).end();
       // Peers call back here to verify that this member sent a request (see caller-proof.ts). Respond without waiting
       // for `attach`, because a member that is being repaired or is rejoining sends such requests before then.
       if (request.method === "POST" && pathOf(request) === confirmPath) void this.#confirm(request, httpResponse);
-      else if (this.#founder !== null && pathOf(request) === founderPath)
-        respond(httpResponse, founderResponse(this.#founder), this.#founder);
+      else if (this.#announced !== null && pathOf(request) === viewPath)
+        respond(httpResponse, viewResponse(this.#announced), this.#announced);
       else this.#handleWhenAttached(request, httpResponse);
     });
     server.keepAliveTimeout = this.#options.idleTimeoutMs;
@@ -150,15 +147,15 @@ export class PeerServer {
 
   attach(member: PeerHandler): void {
     this.#member = member;
-    this.#founder = null;
+    this.#announced = null;
     // The member sets its peers next. Until then, their streams would be rejected.
     for (const handle of this.#waiting) queueMicrotask(handle);
     this.#waiting.clear();
   }
 
-  /** See `PeerNetwork.announceFounder`. */
-  announceFounder(founder: Founder): void {
-    this.#founder = founder;
+  /** See `PeerNetwork.announce`. */
+  announce(view: MemberView): void {
+    this.#announced = view;
   }
 
   async close(): Promise<void> {
@@ -203,7 +200,7 @@ export class PeerServer {
           ? probeResponse(member, request)
           : path === "/raft" || path.startsWith("/raft/")
             ? await this.#raft(member, path, request, httpResponse)
-            : path === "/members/snapshot" && advertisesTenants(request.headers)
+            : path === "/members/snapshot" && isFromEtcdTs(request.headers)
               ? await this.#sendStore(member, request, httpResponse)
               : await handlePeerRpc(member, request, this.#options.callers, this.#leaseHandler(member, request));
       if (response !== null) respond(httpResponse, response, member);
@@ -256,19 +253,17 @@ export class PeerServer {
       "remote-peer-server-minimum-cluster-version": headers["x-min-cluster-version"],
     };
     const { requiresTenants, requiresReplacement } = this.#options.streams;
-    if (requiresTenants && !advertisesTenants(headers)) {
+    if (requiresTenants && !isFromEtcdTs(headers)) {
       this.#options.logger.warn("rejected a peer that does not support this cluster's tenant settings", fields);
       return incompatibleVersion;
     }
-    if (requiresReplacement && !advertisesReplacement(headers)) {
+    if (requiresReplacement && !isFromEtcdTs(headers)) {
       this.#options.logger.warn("rejected a peer that does not support the replacement of a member", fields);
       return incompatibleVersion;
     }
     const isTooOld = compareMajorMinor(server, parseVersion(minClusterVersion)!) < 0;
     const isTooNew = compareMajorMinor(minCluster, parseVersion(serverVersionText)!) > 0;
-    const isExtension = [minClusterVersionOfTenants, minClusterVersionOfReplacement].includes(
-      String(headers["x-min-cluster-version"]),
-    );
+    const isExtension = minCluster.major === parseVersion(minClusterVersionOfEtcdTs)!.major;
     if (isTooOld || (isTooNew && !isExtension)) {
       this.#options.logger.warn("failed version compatibility check", fields);
       return incompatibleVersion;
@@ -323,10 +318,7 @@ export class PeerServer {
     const head = httpHead("HTTP/1.1 200 OK", { ...streamHeaders(member), Date: new Date().toUTCString(), ...framing });
     return {
       isChunked,
-      acceptsLmdb: advertisesLmdb(headers),
-      relays: advertisesRelay(headers),
-      supportsReplacement: advertisesReplacement(headers),
-      supportsConditions: advertisesConditions(headers),
+      runsEtcdTs: isFromEtcdTs(headers),
       accept: (listener) => {
         const stream = sockets.open(listener);
         stream.write(head, head.length);
@@ -421,14 +413,14 @@ export class PeerServer {
 }
 
 function probeResponse({ guard, isOffline }: PeerHandler, { headers }: IncomingMessage): PeerResponse {
-  const report = { ...(reportHeader in headers && guard?.report()), ...(isOffline === true && { offline: true }) };
+  const report = { ...(isFromEtcdTs(headers) && guard?.report()), ...(isOffline === true && { offline: true }) };
   return { status: 200, body: `${JSON.stringify({ OK: true, Now: new Date().toISOString(), ...report })}\n` };
 }
 
-/** Returns whether the guard rejects a Raft request. A removed member is told of its removal instead. */
+/** Returns whether the guard rejects a Raft request. A member that this cluster has removed is told so instead. */
 function isOfOtherHistory(member: PeerHandler, { headers }: IncomingMessage): boolean {
-  if (member.guard === undefined || member.isRemoved(idOf(headers["x-server-from"]) ?? 0n)) return false;
-  return !member.guard.admits(headers[historyHeader]?.toString());
+  const isRemoved = member.isRemoved(idOf(headers["x-server-from"]) ?? 0n);
+  return member.guard?.admits(headers[historyHeader]?.toString(), { isRemoved }) === false;
 }
 
 const streamHeaders = ({ clusterId, guard }: PeerHandler) => ({

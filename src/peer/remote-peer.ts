@@ -11,7 +11,7 @@ import { memberIdText } from "../state/membership/index.js";
 import type { Acknowledgment, Heartbeat, Message } from "../raft/index.js";
 import { fromLabel, toLabel, type PeerMetrics } from "./metrics.js";
 import type { PeerHandler, SnapshotBytes } from "./network.js";
-import { advertisesTenants, identityHeaders, PeerUrls, reportHeader, type LocalMember } from "./peer-client.js";
+import { isFromEtcdTs, identityHeaders, PeerUrls, type LocalMember } from "./peer-client.js";
 import { ProposalFilter, ProposalSender } from "./numbered-proposals.js";
 import type { PeerDialer } from "./peer-dialer.js";
 import { historyMismatch } from "./peer-error-texts.js";
@@ -78,12 +78,8 @@ export class RemotePeer {
   /** Whether proposals may have been lost with a connection, so that the next heartbeat must cause a resend. */
   #mustResend = false;
   #resentMs = -Infinity;
-  #advertisesLmdb = false;
-  #advertisesRelay = false;
-  /** See `PeerNetwork.supportsReplacement`. */
-  supportsReplacement: boolean | null = null;
-  /** See `PeerNetwork.supportsConditions`. */
-  supportsConditions = false;
+  /** See `PeerNetwork.runsEtcdTs`. */
+  runsEtcdTs: boolean | null = null;
   /**
    * Whether the peer runs etcd-ts, and a stream from it has opened since the last call of `PeerHandler.peerExited`. An
    * etcd member is never reported, because a report can be false. An etcd leader that has only lost its peers confirms
@@ -150,15 +146,12 @@ export class RemotePeer {
    * because it may have restarted as another program, such as etcd.
    */
   get acceptsLmdb(): boolean {
-    return this.#advertisesLmdb && (this.#appends.isOpen || this.#others.isOpen);
+    return this.runsEtcdTs === true && (this.#appends.isOpen || this.#others.isOpen);
   }
 
   /** Called when the peer opens a stream to receive this member's messages. */
   attach(kind: StreamKind, request: StreamRequest): void {
-    this.#advertisesLmdb = request.acceptsLmdb;
-    this.#advertisesRelay = request.relays;
-    this.supportsReplacement = request.supportsReplacement;
-    this.supportsConditions = request.supportsConditions;
+    this.runsEtcdTs = request.runsEtcdTs;
     this.#pipeline.snapshotTimeouts.peerMayHaveReset();
     if (kind === StreamKind.Message && this.#path === null) {
       this.#mustResend = true;
@@ -195,7 +188,7 @@ export class RemotePeer {
     this.#followRoute();
     const message = this.#proposalFilter.confirmIn(heartbeat, this.#route.isLinkBroken);
     // A direct heartbeat may reach an etcd member.
-    for (const path of paths) this.#transmit(path !== null || this.#advertisesRelay ? message : heartbeat, path);
+    for (const path of paths) this.#transmit(path !== null || this.runsEtcdTs === true ? message : heartbeat, path);
   }
 
   /** Handles a message that has arrived on a connection with this peer. */
@@ -254,7 +247,7 @@ export class RemotePeer {
   }
 
   get #canRelay(): boolean {
-    return this.#advertisesRelay && this.#others.isOpen && !this.#isExcluded;
+    return this.runsEtcdTs === true && this.#others.isOpen && !this.#isExcluded;
   }
 
   /**
@@ -352,7 +345,7 @@ export class RemotePeer {
 
   #newProber(): Prober {
     const { id, local, logger, metrics, agent } = this.#options;
-    const headers = { ...identityHeaders(local), ...(local.guard && { [reportHeader]: "true" }) };
+    const headers = identityHeaders(local);
     const times = metrics.roundTrips.with(toLabel(id));
     return new Prober(id, this.#urls, logger, times, { agent, headers }, (report) => {
       if (report === null) return this.#pipeline.snapshotTimeouts.peerMayHaveReset();
@@ -397,8 +390,8 @@ export class RemotePeer {
       logger,
       onMessage: (message) => this.receive(message),
       received: (bytes) => receivedBytes.inc(bytes),
-      removed: () => handler.removed(),
-      opened: ({ headers }) => (this.#mayReportExit = advertisesTenants(headers)),
+      removed: () => handler.removed(id),
+      opened: ({ headers }) => (this.#mayReportExit = isFromEtcdTs(headers)),
       connectionRefused: () => {
         this.#refusedAtMs = performance.now();
         this.#checkExited();
@@ -436,7 +429,8 @@ export class RemotePeer {
   #failed(action: string, source: string, { from }: Message, error: Error): void {
     this.#status.deactivate(action, source, error.message);
     // A forwarded request keeps the ID of its first sender, to which the response refers.
-    if (error instanceof RemovedError && from === this.#options.local.memberId) this.#options.handler.removed();
+    const { id, local, handler } = this.#options;
+    if (error instanceof RemovedError && from === local.memberId) handler.removed(id);
   }
 
   #dropped(message: Message): void {

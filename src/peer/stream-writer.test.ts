@@ -18,7 +18,7 @@ function writesOf(entryBytes: number): number[][] {
     decoder.read(bytes, 0, length);
   };
   const writer = new StreamWriter(StreamKind.MsgApp, { established: () => {}, lost: () => {}, sent: () => {} });
-  const features = { acceptsLmdb: false, relays: false, supportsReplacement: false, supportsConditions: false };
+  const features = { runsEtcdTs: false };
   writer.attach({ ...features, isChunked: false, accept: () => ({ unsentBytes: 0, write }) as PeerSocket });
   for (const prevIndex of indexes) {
     if (!writer.hasRoom()) break;

@@ -4,15 +4,17 @@
  *
  * At most `waitingBytesMax` unsent bytes are buffered. Beyond that, messages are dropped.
  */
+import { bufferBytes } from "../platform/base/index.js";
 import type { PeerSocket, PeerSocketListener } from "../platform/native/index.js";
 import type { Message } from "../raft/index.js";
 import { chunkHeadBytes } from "./chunk-buffer.js";
 import { StreamEncoder, type StreamKind } from "./stream-codec.js";
 import { toWire } from "./wire-message.js";
 
-const waitingBytesMax = 32 << 20;
+/** Maximum unsent bytes. Under a small memory limit, this equals the backlog of entries that Raft allows. */
+const waitingBytesMax = Math.min(32 << 20, bufferBytes("peerStream"));
 /** The same for relayed messages. It is lower, so that they never displace this peer's own. */
-const relayedBytesMax = 8 << 20;
+const relayedBytesMax = waitingBytesMax / 4;
 /**
  * Size at which messages are written without waiting for `flush`. A follower's backlog would otherwise make the encoder
  * allocate and copy ever larger buffers, which delays the leader's heartbeats.
@@ -28,14 +30,7 @@ export interface StreamRequest {
    * body ends when the connection closes.
    */
   readonly isChunked: boolean;
-  /** Whether the peer accepts an LMDB file as a snapshot. */
-  readonly acceptsLmdb: boolean;
-  /** Whether the peer relays messages, and accepts relayed ones. */
-  readonly relays: boolean;
-  /** Whether the peer can apply the entries that replace a member. */
-  readonly supportsReplacement: boolean;
-  /** Whether the peer observes the conditions in the context of a membership change. */
-  readonly supportsConditions: boolean;
+  readonly runsEtcdTs: boolean;
 }
 
 interface StreamWriterHooks {

@@ -42,6 +42,8 @@ export interface WireMessage {
 const transferContext = new TextEncoder().encode("CampaignTransfer");
 /** The `rejectHint` of an acknowledgment whose commit index may wait. */
 const canWaitMark = 1;
+/** The `rejectHint` of a heartbeat response from a follower with a backlog. */
+const backlogMark = 1;
 
 const names = new Map<number, string>(Object.entries(MessageType).map(([name, type]) => [type, `Msg${name}`]));
 
@@ -92,6 +94,7 @@ export function toWire(m: Message): WireMessage {
     case "heartbeatResponse":
       wire.context = m.context;
       wire.reject = m.hasGap;
+      wire.rejectHint = m.isBacklogged ? backlogMark : 0;
       return positioned(wire, MessageType.HeartbeatResp, m.receivedIndex, m.receivedTerm);
     case "voteRequest":
       wire.context = m.isTransfer ? transferContext : null;
@@ -159,7 +162,18 @@ export function fromWire(wire: WireMessage): Message | null {
     }
     case MessageType.HeartbeatResp: {
       const kind = "heartbeatResponse";
-      return { kind, from, to, term, context, receivedIndex: index, receivedTerm: logTerm, hasGap: reject };
+      const isBacklogged = rejectHint === backlogMark;
+      return {
+        kind,
+        from,
+        to,
+        term,
+        context,
+        receivedIndex: index,
+        receivedTerm: logTerm,
+        hasGap: reject,
+        isBacklogged,
+      };
     }
     case MessageType.Vote:
     case MessageType.PreVote: {

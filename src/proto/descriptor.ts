@@ -119,20 +119,20 @@ class Message implements MessageDescriptor {
     this.#rows = rows;
   }
 
-  get #tables(): MessageTables {
+  #tables(): MessageTables {
     return (this.#cachedTables ??= makeTables(this.#rows()));
   }
 
   get fields(): readonly FieldDescriptor[] {
-    return this.#tables.fields;
+    return this.#tables().fields;
   }
 
   get byNumber(): ReadonlyMap<number, FieldDescriptor> {
-    return this.#tables.byNumber;
+    return this.#tables().byNumber;
   }
 
   get byName(): ReadonlyMap<string, FieldDescriptor> {
-    return this.#tables.byName;
+    return this.#tables().byName;
   }
 }
 

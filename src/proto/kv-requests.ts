@@ -258,27 +258,27 @@ export class CompareFields {
   // Whether the field that is set in the Compare's target_union is the one for `target`. If it is not, the value to
   // compare with reads as zero or empty.
 
-  get #hasOperand(): boolean {
+  #hasOperand(): boolean {
     return this.#unionTag === unionTagOfTarget[this.target];
   }
   /** The version, revision or lease ID to compare with, clamped to ±(2^53 − 1). */
   get operand(): number {
-    if (!this.#hasOperand) return 0;
+    if (!this.#hasOperand()) return 0;
     const value = this.#operandHigh * 0x1_0000_0000 + (this.#operandLow >>> 0);
     return Math.max(-Number.MAX_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value));
   }
   get operandLow(): number {
-    return this.#hasOperand ? this.#operandLow >>> 0 : 0;
+    return this.#hasOperand() ? this.#operandLow >>> 0 : 0;
   }
   /** The high 32 bits, signed, of the version, revision or lease ID to compare with. */
   get operandHigh(): number {
-    return this.#hasOperand ? this.#operandHigh : 0;
+    return this.#hasOperand() ? this.#operandHigh : 0;
   }
   get valueStart(): number {
-    return this.#hasOperand ? this.#valueStart : 0;
+    return this.#hasOperand() ? this.#valueStart : 0;
   }
   get valueEnd(): number {
-    return this.#hasOperand ? this.#valueEnd : 0;
+    return this.#hasOperand() ? this.#valueEnd : 0;
   }
 
   #field(): void {

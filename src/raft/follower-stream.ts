@@ -5,7 +5,10 @@
  * stays at the start of the probe.
  */
 import { Fifo, type EntryBatch } from "../platform/base/index.js";
-import type { Member } from "./member.js";
+import { CatchUp } from "./catch-up.js";
+import type { EntryDeque } from "./entry-deque.js";
+import type { EntriesRead } from "./host.js";
+import { hex, type Member } from "./member.js";
 import { noEntries, type Acknowledgment, type HeartbeatResponse, type Rejection } from "./message.js";
 
 /** Allowance for the term, index, type and length of an entry on the wire. */
@@ -43,6 +46,8 @@ export class FollowerStream {
   #silentTicks = 0;
   /** Ticks for which the last forwarded proposal still counts as contact. */
   #proposalTicksLeft = 0;
+  /** Set from a snapshot, a read or a report of a backlog until the follower has all committed entries. */
+  #catchUp: CatchUp | null = null;
 
   /** The stream starts at the end of the Raft log. If the follower lacks that entry, it rejects the first append. */
   constructor(member: Member, to: bigint) {
@@ -61,6 +66,10 @@ export class FollowerStream {
 
   get nextIndex(): number {
     return this.#nextIndex;
+  }
+
+  get catchUp(): Pick<CatchUp, "neededIndex"> | null {
+    return this.#catchUp;
   }
 
   get isActive(): boolean {
@@ -83,25 +92,29 @@ export class FollowerStream {
   }
 
   get #needsSnapshot(): boolean {
-    return this.#nextIndex <= this.#member.log.entries.prevIndex;
+    return this.#nextIndex <= this.#member.log.compactedIndex;
   }
 
   tick(): void {
+    this.#catchUp?.tick();
     if (this.#mayBeDelayed) this.#silentTicks++;
     if (this.#proposalTicksLeft > 0) this.#proposalTicksLeft--;
+    if (this.#mode === "snapshot" || this.isActive) this.#catchUp?.noteAlive();
     const sentIndex = this.#nextIndex - 1;
     this.#overdueIndex = this.#mode === "pipelining" && sentIndex > this.#matchIndex ? sentIndex : 0;
   }
 
   flush(): void {
-    if (this.#mode === "pipelining") {
+    if (this.#mode === "pipelining" && this.#catchUp?.isPaused !== true) {
       const { lastIndex } = this.#member.log;
       while (this.#nextIndex <= lastIndex && this.#windowHasRoom() && this.#canAppend()) {
-        this.#nextIndex = this.#sendEntries() + 1;
+        const entries = this.#nextEntries();
+        if (entries === null) break;
+        this.#nextIndex = this.#sendEntries(entries) + 1;
       }
     }
     if (this.#due !== null && this.#canAppend()) {
-      if (this.#due === "probe" && this.#nextIndex <= this.#member.log.lastIndex) this.#sendEntries();
+      if (this.#due === "probe" && this.#nextIndex <= this.#member.log.lastIndex) this.#sendProbe();
       else this.#sendEmpty();
     }
     if (this.#awaitedCommit > 0) this.sendCommit();
@@ -139,12 +152,14 @@ export class FollowerStream {
     if (!canCommitWait && index > this.#sentCommit && index > this.#awaitedCommit) this.#awaitedCommit = index;
     if (this.#overdueIndex > 0 && index >= this.#overdueIndex) this.#overdueIndex = 0;
     this.#freeWindow(index);
-    if (this.#mode === "snapshot" && index >= this.#member.log.entries.prevIndex) {
+    if (this.#mode === "snapshot" && index >= this.#member.log.compactedIndex) {
       this.#restart("pipelining", index);
     } else if (this.#mode === "probing" && index >= this.#nextIndex - 1) {
       this.#onProbeMatched(index);
     }
     if (this.#nextIndex <= index) this.#nextIndex = index + 1;
+    this.#catchUp?.advance(index);
+    this.#endCatchUpIfDone();
     return hasAdvanced;
   }
 
@@ -155,16 +170,19 @@ export class FollowerStream {
     // The follower's entries up to the hint have at most its term, so no entry of a later term can match. Old versions
     // of etcd send no term.
     const indexMax = Math.min(hintIndex, prevIndex - 1);
-    const { entries } = this.#member.log;
-    this.#restart("probing", hintTerm === 0 ? indexMax : entries.lastIndexWithTermAtMost(hintTerm, indexMax));
+    const { log } = this.#member;
+    this.#restart("probing", hintTerm === 0 ? indexMax : log.lastIndexWithTermAtMost(hintTerm, indexMax));
     if (this.#needsSnapshot) this.#startSnapshot();
     else this.#due = "probe";
   }
 
-  onHeartbeatResponse({ receivedIndex, receivedTerm, hasGap }: HeartbeatResponse): void {
+  onHeartbeatResponse({ receivedIndex, receivedTerm, hasGap, isBacklogged }: HeartbeatResponse): void {
     this.#silentTicks = 0;
     if (this.#mode === "snapshot") return;
-    if (receivedIndex > 0 && this.#member.log.entries.termAt(receivedIndex) === receivedTerm) {
+    if (isBacklogged) this.#keepUnacknowledged();
+    if (this.#catchUp !== null) this.#catchUp.isBacklogged = isBacklogged;
+    this.#endCatchUpIfDone();
+    if (receivedIndex > 0 && this.#member.log.termAt(receivedIndex) === receivedTerm) {
       if (this.#mode === "probing" || this.#nextIndex <= receivedIndex || hasGap)
         this.#restart("pipelining", receivedIndex);
       else this.#freeWindow(receivedIndex);
@@ -180,7 +198,24 @@ export class FollowerStream {
 
   /** `index` is that of the delivered snapshot, or null. Either way, an acknowledgment or a check comes next. */
   onSnapshotEnded(index: number | null): void {
-    if (this.#mode === "snapshot") this.#restart("probing", index ?? this.#nextIndex - 1);
+    if (this.#mode !== "snapshot") return;
+    this.#restart("probing", index ?? this.#nextIndex - 1);
+    if (index === null) this.#catchUp = null;
+    else this.#catchUp?.advance(index);
+  }
+
+  onEntriesRead(read: EntriesRead, batches: readonly EntryBatch[]): void {
+    this.#catchUp?.onRead(read, batches);
+  }
+
+  #endCatchUpIfDone(): void {
+    if (this.#catchUp?.isBacklogged === false && this.#matchIndex >= this.#member.log.commitIndex) this.#catchUp = null;
+  }
+
+  #keepUnacknowledged(): CatchUp {
+    this.#catchUp ??= new CatchUp(this.#member, this.to);
+    this.#catchUp.keepAfter(this.#matchIndex);
+    return this.#catchUp;
   }
 
   /** A follower that is short of memory acknowledges empty appends but drops entries. It must not get a full window. */
@@ -215,6 +250,12 @@ export class FollowerStream {
   #startSnapshot(): void {
     const member = this.#member;
     this.#restart("snapshot", this.#nextIndex - 1);
+    if (this.#catchUp !== null) {
+      member.warn("the WAL no longer has the entries for a follower that was catching up", { follower: hex(this.to) });
+    }
+    this.#catchUp = new CatchUp(member, this.to);
+    // No snapshot is older than this.
+    this.#catchUp.keepAfter(Math.max(member.log.entries.prevIndex, member.log.walPrefix.releasedIndex));
     member.ports.sendSnapshot(this.to, member.term);
   }
 
@@ -245,10 +286,23 @@ export class FollowerStream {
     }
   }
 
+  /** Returns entries that include the next one, or null until they have been read from the WAL. */
+  #nextEntries(): EntryDeque | null {
+    const { entries } = this.#member.log;
+    if (this.#nextIndex > entries.prevIndex) return entries;
+    const catchUp = this.#keepUnacknowledged();
+    catchUp.keepAfter(this.#nextIndex - 1);
+    return catchUp.entriesAt(this.#nextIndex);
+  }
+
+  #sendProbe(): void {
+    const entries = this.#nextEntries();
+    if (entries !== null) this.#sendEntries(entries);
+  }
+
   /** Sends one append with at least one entry, and returns its last index. */
-  #sendEntries(): number {
-    const { settings, log } = this.#member;
-    const { entries } = log;
+  #sendEntries(entries: EntryDeque): number {
+    const { settings } = this.#member;
     const first = this.#nextIndex;
     const inAppend = entries.lastIndexWithin(first, settings.appendBytesMax, entryFramingBytes);
     const inWindow = entries.lastIndexWithin(first, settings.windowBytesMax - this.#windowBytes, 0);
@@ -269,7 +323,7 @@ export class FollowerStream {
   #sendAppend(entries: readonly EntryBatch[], lastIndex: number): void {
     const member = this.#member;
     const prevIndex = this.#nextIndex - 1;
-    const prevTerm = member.log.entries.termAt(prevIndex);
+    const prevTerm = member.log.termAt(prevIndex);
     const commit = member.log.commitIndex;
     member.send({
       kind: "append",

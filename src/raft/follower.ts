@@ -37,6 +37,7 @@ export class Follower {
   #acknowledgedIndex = noIndex;
   /** Whether an append was rejected since the last report or accepted entry. */
   #hasGap = false;
+  #isBacklogReported = false;
   #replicatedIndex = 0;
   #ignoredPreVote: { readonly request: VoteRequest; ticksLeft: number } | null = null;
 
@@ -118,29 +119,37 @@ export class Follower {
     // Entries after the append are unchecked, and may differ from the ones that the leader has committed.
     const end = lastIndexOf(append);
     log.commit(Math.min(append.commit, end));
+    if (append.commit <= end) log.markComplete(this.#member.settings.catchUpBytesMax);
     const isCommitNotice = entries.length === 0 && log.commitIndex > commitIndex;
     if (!isCommitNotice || end > this.#acknowledgedIndex) this.#acknowledge(end);
   }
 
   onHeartbeat(heartbeat: Heartbeat): Outcome {
-    const member = this.#member;
-    const { log } = member;
+    const { log } = this.#member;
     if (heartbeat.commit > log.lastIndex) return "logLost";
     log.commit(heartbeat.commit);
     this.#replicatedIndex = Math.min(heartbeat.replicatedIndex, log.commitIndex);
+    this.#respond(heartbeat.context);
+    return "ok";
+  }
+
+  #respond(context: Uint8Array | null): void {
+    const member = this.#member;
+    const { log } = member;
+    this.#isBacklogReported = log.isBacklogged(member.settings.catchUpBytesMax);
     const isReporting = member.durability.isWriting && member.ports.wantsEntriesAhead();
     member.send({
       kind: "heartbeatResponse",
       from: member.id,
-      to: heartbeat.from,
+      to: this.#leader,
       term: member.term,
-      context: heartbeat.context,
+      context,
       receivedIndex: isReporting ? log.lastIndex : 0,
       receivedTerm: isReporting ? log.entries.lastTerm : 0,
       hasGap: isReporting && this.#hasGap,
+      isBacklogged: this.#isBacklogReported,
     });
     if (isReporting) this.#hasGap = false;
-    return "ok";
   }
 
   onSnapshot(snapshot: Snapshot): void {
@@ -168,6 +177,9 @@ export class Follower {
     if (this.#owedRejection !== null) member.send(this.#owedRejection);
     this.#owedIndex = noIndex;
     this.#owedRejection = null;
+    // Until the next heartbeat, the backlog would keep growing, or apply would run out of entries.
+    const isBacklogged = member.log.isBacklogged(member.settings.catchUpBytesMax);
+    if (isBacklogged !== this.#isBacklogReported && this.#leader !== none) this.#respond(null);
   }
 
   /** Adds a batch whose previous entry matches. Only a conflict removes entries, since the append may be an old one. */

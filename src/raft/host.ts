@@ -14,12 +14,16 @@ export interface RaftLimits {
   readonly applyingBytesMax: number;
   /** Size of a leader's unapplied entries above which it refuses proposals, other than configuration changes. */
   readonly unappliedBytesMax: number;
+  /** Size of the committed, unapplied entries above which a follower that is catching up asks its leader to wait. */
+  readonly catchUpBytesMax: number;
 }
 
 export interface RaftSettings extends RaftLimits {
   readonly id: bigint;
   /** The election timeout, in heartbeat intervals. At least 2. */
   readonly electionTicks: number;
+  /** Ticks for which the WAL keeps the entries of a follower that was catching up, and has become silent. */
+  readonly catchUpGraceTicks: number;
   readonly preVote: boolean;
   readonly prng: Prng;
   readonly logger: Logger;
@@ -36,6 +40,16 @@ export interface RecoveredState {
   readonly appliedIndex: number;
   /** The configuration at `appliedIndex`. It is empty for a new member. */
   readonly confState: ConfState;
+}
+
+/** A request for entries of one term from the WAL, on behalf of follower `to`. */
+export interface EntriesRead {
+  readonly to: bigint;
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  readonly term: number;
+  /** The result may end before `lastIndex` once it has about this size. */
+  readonly bytes: number;
 }
 
 /** Raft's outputs. A port never calls Raft's inputs synchronously. */
@@ -58,6 +72,10 @@ export interface RaftPorts {
   hasRoom(id: bigint): boolean;
   /** Starts sending the current snapshot to a follower. The host reports the outcome with `snapshotEnded`. */
   sendSnapshot(to: bigint, term: number): void;
+  /** Starts a read from the WAL. The host reports the outcome with `entriesRead`. */
+  readEntries(read: EntriesRead): void;
+  /** Returns whether the disk has space for the WAL to keep entries for followers that are catching up. */
+  canKeepEntries(): boolean;
   /** Returns whether the WAL is slow, and the member has memory for more entries. */
   wantsEntriesAhead(): boolean;
   /** Reports that the read with this context may be served once `index` is applied (thesis §6.4). */

@@ -6,7 +6,7 @@
  *
  * Thread: main. There is no I/O, clock or promise here, and random numbers come from the `Prng` that is passed in.
  */
-export type { RaftLimits, RaftPorts, RaftSettings, RecoveredState } from "./host.js";
+export type { EntriesRead, RaftLimits, RaftPorts, RaftSettings, RecoveredState } from "./host.js";
 export {
   lastIndexOf,
   noEntries,

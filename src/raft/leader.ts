@@ -64,6 +64,15 @@ export class Leader {
     return index;
   }
 
+  /** The index after which the WAL must keep entries for followers that are catching up, or Infinity. */
+  get neededIndex(): number {
+    let index = Infinity;
+    for (let slot = 0; slot < this.#streams.length; slot++) {
+      index = Math.min(index, this.#streams[slot]?.catchUp?.neededIndex ?? Infinity);
+    }
+    return index;
+  }
+
   get delaysCommit(): boolean {
     for (let slot = 0; slot < this.#streams.length; slot++) if (this.#streams[slot]?.canSendCommit) return true;
     return false;

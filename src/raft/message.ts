@@ -75,6 +75,8 @@ export interface HeartbeatResponse extends InTerm {
   readonly receivedTerm: number;
   /** Whether that follower has rejected an append since its last report. The rejection itself waits for the WAL. */
   readonly hasGap: boolean;
+  /** Whether the follower is catching up, and has more unapplied entries than it wants to hold. */
+  readonly isBacklogged: boolean;
 }
 
 /** The last entry that the sender knows to be committed. */

@@ -11,7 +11,7 @@ import type { ConfState } from "../proto/index.js";
 import { Candidate, type Attempt } from "./candidate.js";
 import type { EntryDeque } from "./entry-deque.js";
 import { acknowledgmentOf, Follower } from "./follower.js";
-import type { RaftPorts, RaftSettings, RecoveredState } from "./host.js";
+import type { EntriesRead, RaftPorts, RaftSettings, RecoveredState } from "./host.js";
 import { Leader, type MemberProgress } from "./leader.js";
 import { hex, Member, type Outcome } from "./member.js";
 import {
@@ -41,6 +41,8 @@ export class RaftNode {
   readonly log: Pick<EntryDeque, "prevIndex" | "lastIndex" | "termAt" | "indexBeforeNewest" | "bytesAfter">;
   readonly #member: Member;
   #role: Follower | Candidate | Leader;
+  /** What followers needed when this member last led. It may lead again before they have caught up. */
+  #formerNeed: { readonly index: number; ticksLeft: number } | null = null;
 
   /** Throws `RaftStateError` if the recovered state is inconsistent. */
   constructor(settings: RaftSettings, ports: RaftPorts, recovered: RecoveredState) {
@@ -50,7 +52,8 @@ export class RaftNode {
     this.id = id;
     this.#member = new Member(settings, ports, recovered);
     this.log = this.#member.log.entries;
-    this.#role = this.#follow(none);
+    this.#role = new Follower(this.#member, none);
+    this.#member.info("became follower");
   }
 
   get role(): "follower" | "preCandidate" | "candidate" | "leader" {
@@ -80,6 +83,11 @@ export class RaftNode {
     return this.#member.log.durableIndex;
   }
 
+  /** Whether every change of term, vote and Raft log is durable. */
+  get isAllDurable(): boolean {
+    return this.#member.durability.isAllDurable;
+  }
+
   /** The last entry that `takeCommitted` has returned, or that an accepted snapshot covers. */
   get applyingIndex(): number {
     return this.#member.log.applyingIndex;
@@ -93,6 +101,18 @@ export class RaftNode {
   /** The last committed entry that every member has, or 0 if that is unknown. */
   get replicatedIndex(): number {
     return this.#role.kind === "candidate" ? 0 : this.#role.replicatedIndex;
+  }
+
+  /** The last entry that no follower can be sent, because it is neither in memory nor can be read from the WAL. */
+  get compactedIndex(): number {
+    return this.#member.log.compactedIndex;
+  }
+
+  /** The index after which the WAL should keep entries for followers that are catching up, or Infinity. */
+  get neededIndex(): number {
+    const index = this.#leading?.neededIndex ?? Infinity;
+    if (this.#formerNeed === null || !this.#member.ports.canKeepEntries()) return index;
+    return Math.min(index, this.#formerNeed.index);
   }
 
   get confState(): ConfState {
@@ -128,6 +148,13 @@ export class RaftNode {
     return this.#role.kind === "leader" ? this.#role : null;
   }
 
+  /** Returns the entries after `index` that the Raft log still holds. */
+  entriesAfter(index: number): readonly EntryBatch[] {
+    const { entries } = this.#member.log;
+    const first = Math.max(index, entries.prevIndex) + 1;
+    return first > entries.lastIndex ? [] : entries.slice(first, entries.lastIndex);
+  }
+
   /** On a leader, returns every member of the configuration in ascending order of ID. Otherwise returns none. */
   progress(): MemberProgress[] {
     return this.#leading?.progress() ?? [];
@@ -157,6 +184,7 @@ export class RaftNode {
   }
 
   tick(): void {
+    if (this.#formerNeed !== null && --this.#formerNeed.ticksLeft <= 0) this.#formerNeed = null;
     const role = this.#role;
     if (role.kind !== "leader") {
       role.tick();
@@ -229,9 +257,17 @@ export class RaftNode {
     if (term === this.term) this.#leading?.onSnapshotEnded(to, index);
   }
 
-  /** Drops the entries up to `index`, which must be applied, from memory. Does nothing if they are gone already. */
-  compact(index: number): void {
-    this.#member.log.compact(index);
+  /** Reports the outcome of `readEntries`. There are no batches if it failed. */
+  entriesRead(read: EntriesRead, batches: readonly EntryBatch[]): void {
+    this.#leading?.streamTo(read.to)?.onEntriesRead(read, batches);
+  }
+
+  /**
+   * Drops the entries up to `index`, which must be applied and durable, from memory, and reads none up to
+   * `releasedIndex` from the WAL. Entries that are gone already stay so.
+   */
+  compact(index: number, releasedIndex = index): void {
+    this.#member.log.compact(index, releasedIndex);
   }
 
   /** Ends a group of inputs: sends what it has made due, and starts its WAL write. */
@@ -408,6 +444,8 @@ export class RaftNode {
   // Changes of role (figure 3.3).
 
   #follow(leader: bigint): Follower {
+    const index = this.#leading?.neededIndex ?? Infinity;
+    if (index !== Infinity) this.#formerNeed = { index, ticksLeft: this.#member.settings.catchUpGraceTicks };
     const follower = new Follower(this.#member, leader);
     this.#role = follower;
     this.#member.info("became follower");

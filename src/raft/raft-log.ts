@@ -9,6 +9,7 @@ import { EntryType, fail, type EntryBatch } from "../platform/base/index.js";
 import { EntryDeque } from "./entry-deque.js";
 import type { RecoveredState } from "./host.js";
 import { type Committed, noEntries } from "./message.js";
+import { WalPrefix } from "./wal-prefix.js";
 
 /** Thrown if the state that a member has recovered from disk is inconsistent. */
 export class RaftStateError extends Error {
@@ -18,6 +19,7 @@ export class RaftStateError extends Error {
 export class RaftLog {
   /** Other classes only read it. */
   readonly entries: EntryDeque;
+  readonly walPrefix: WalPrefix;
   #durableIndex: number;
   #commitIndex: number;
   #applyingIndex: number;
@@ -26,21 +28,30 @@ export class RaftLog {
   /** The indexes of the configuration changes whose outcome is outstanding, in ascending order. */
   #changes: number[] = [];
   #isSnapshotDurable = true;
+  /** The applied index at the start, or that of the last snapshot, until the member has caught up. Then Infinity. */
+  #catchUpIndex: number;
 
   constructor(recovered: RecoveredState) {
     checkRecovered(recovered);
     const { appliedIndex } = recovered;
     this.entries = new EntryDeque(recovered.prevIndex, recovered.prevTerm);
+    this.walPrefix = new WalPrefix(recovered.prevIndex);
     for (const batch of recovered.entries) this.append(batch);
     this.#changes = this.#changes.filter((index) => index > appliedIndex);
     this.#durableIndex = this.lastIndex;
     this.#commitIndex = Math.max(recovered.hardState.commit, appliedIndex);
     this.#applyingIndex = appliedIndex;
     this.#reportedIndex = appliedIndex;
+    this.#catchUpIndex = appliedIndex;
   }
 
   get lastIndex(): number {
     return this.entries.lastIndex;
+  }
+
+  /** The last entry that is neither in memory, nor can be read from the WAL. */
+  get compactedIndex(): number {
+    return Math.min(this.entries.prevIndex, this.walPrefix.releasedIndex);
   }
 
   get durableIndex(): number {
@@ -82,6 +93,29 @@ export class RaftLog {
     return this.#isSnapshotDurable;
   }
 
+  /** Returns the term of entry `index`, also if only the WAL has it, or `unknownTerm`. */
+  termAt(index: number): number {
+    return index < this.entries.prevIndex ? this.walPrefix.termAt(index) : this.entries.termAt(index);
+  }
+
+  /** Like `EntryDeque.lastIndexWithTermAtMost`, including the entries that only the WAL has. */
+  lastIndexWithTermAtMost(termMax: number, indexMax: number): number {
+    const index = this.entries.lastIndexWithTermAtMost(termMax, indexMax);
+    return index < this.entries.prevIndex ? Math.min(index, this.walPrefix.lastIndexWithTermAtMost(termMax)) : index;
+  }
+
+  /** Returns whether the member is catching up, and more than `bytesMax` of committed entries wait for apply or the WAL. */
+  isBacklogged(bytesMax: number): boolean {
+    if (this.#catchUpIndex === Infinity) return false;
+    const doneIndex = Math.min(this.appliedIndex, this.#durableIndex);
+    return this.entries.bytesAfter(doneIndex) - this.entries.bytesAfter(this.#commitIndex) > bytesMax;
+  }
+
+  /** Records that the member has all committed entries. It has caught up once it also applies them, without a backlog. */
+  markComplete(bytesMax: number): void {
+    if (this.#reportedIndex > this.#catchUpIndex && !this.isBacklogged(bytesMax)) this.#catchUpIndex = Infinity;
+  }
+
   /** Returns whether a Raft log that ends with this entry is at least as up to date as this one (thesis §3.6.1). */
   isCoveredBy(last: { readonly lastIndex: number; readonly lastTerm: number }): boolean {
     const { lastIndex, lastTerm } = this.entries;
@@ -111,6 +145,8 @@ export class RaftLog {
   replaceWithSnapshot({ index, term }: { readonly index: number; readonly term: number }): void {
     if (index <= this.#commitIndex) fail("snapshot of committed entries", { index, commitIndex: this.#commitIndex });
     this.entries.reset(index, term);
+    this.walPrefix.release(index);
+    this.#catchUpIndex = index;
     this.#changes = [];
     // Only the committed entries in the WAL are known to agree with the snapshot.
     this.#durableIndex = Math.min(this.#durableIndex, this.#commitIndex);
@@ -160,10 +196,14 @@ export class RaftLog {
     return true;
   }
 
-  compact(index: number): void {
-    if (index <= this.entries.prevIndex) return;
-    if (index > this.appliedIndex) fail("compaction of unapplied entries", { index, appliedIndex: this.appliedIndex });
-    this.entries.compact(index);
+  compact(index: number, releasedIndex: number): void {
+    if (index > this.entries.prevIndex) {
+      const { appliedIndex } = this;
+      if (index > appliedIndex) fail("compaction of unapplied entries", { index, appliedIndex });
+      if (releasedIndex < index) this.walPrefix.extend(this.entries, index);
+      this.entries.compact(index);
+    }
+    this.walPrefix.release(releasedIndex);
   }
 
   /** Returns the last entry that may be applied, once it is committed, without waiting for the WAL. */

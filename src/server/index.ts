@@ -13,9 +13,9 @@ export { BackupStateBuilder, type ReplayListener } from "./backup/apply-log.js";
 export {
   BootstrapError,
   encodeLogMetadata,
-  firstEntries,
   ReplayedLog,
   type MemberIdentity,
+  type NewMember,
 } from "./bootstrap/bootstrap.js";
 export { compareSamples } from "./divergence/samples.js";
 export { DataDirError, LogLossError } from "./disk/data-access.js";
@@ -25,6 +25,7 @@ export { pairIdBytes } from "./disk/data-dir.js";
 export { checkDataDirComplete, checkNotUnfinished } from "./disk/directory-checks.js";
 export { checkLegacyNotOverwritten } from "./disk/legacy-layout.js";
 export { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "./disk/member-paths.js";
+export type { StateFiles } from "./disk/state-files.js";
 export { RestoreError } from "./disk/new-data-dir.js";
 export { prepareDataDir } from "./bootstrap/prepare-data-dir.js";
 export { restoreMember, type SnapshotSource } from "./recovery/restore.js";
@@ -32,18 +33,17 @@ export { lockStoppedMember, readMemberLog } from "./offline/stopped-member.js";
 export { salvageSnapshot } from "./recovery/salvage.js";
 export { boltCopyOf } from "./offline/to-etcd.js";
 export { pendingSnapshotOf, verifyWalMatchesBackend } from "./recovery/wal-backend-check.js";
-export { planMember } from "./bootstrap/join.js";
+export { Start } from "./bootstrap/start.js";
 export { HistoryFile } from "./divergence/history-file.js";
 export type { JoinPorts, SnapshotDownloads } from "./recovery/ports.js";
 export { recoveryFrom } from "./recovery/recovery-policy.js";
-export { recordPeerSnapshot, restoreFromPeer } from "./recovery/repair.js";
+export { restoreFromPeer } from "./recovery/repair.js";
 export { EtcdServer } from "./member/etcd-server.js";
 export type { ConfChangeDone, ConfChangeOutcome } from "./cluster/conf-changes.js";
 export type { MemberCore, AuthListener } from "./member/member-core.js";
 export { startServer } from "./member/start-server.js";
 export { systemClock, type CancelTimer, type MemberClock } from "./member/clock.js";
-export type { MemberPorts, MemberStorage } from "./member/ports.js";
-export type { StorageHooks } from "./bootstrap/storage.js";
+export type { MemberPorts, MemberStorage, StorageHooks } from "./member/ports.js";
 export { ApplyClient } from "./requests/apply-client.js";
 export { applySettings, type ApplyWorker, type ApplyWorkerListener } from "./requests/apply-worker.js";
 export type { MemberLimits } from "./member/member-dependencies.js";
@@ -59,3 +59,4 @@ export { ReadIndexQueue } from "./requests/read-index.js";
 export { requestTimeoutMs } from "./requests/requests.js";
 export { readRootPassword, requireAuth } from "./bootstrap/require-auth.js";
 export { hasWithdrawn } from "./withdrawal/health.js";
+export type { ApplyHandler } from "../apply/index.js";

@@ -61,8 +61,8 @@ export const randomPassword = (prng: Prng): string => prng.pick(passwords);
 /** Generator of random calls. */
 export class AuthCalls {
   readonly #prng: Prng;
-  /** Number of accepted grants to each role since it was created. */
-  readonly #grants = new Map<unknown, number>();
+  /** The accepted grants to each role since it was created. */
+  readonly #grants = new Map<unknown, readonly JsonObject[]>();
 
   constructor(prng: Prng) {
     this.#prng = prng;
@@ -75,14 +75,22 @@ export class AuthCalls {
     // range permissions are checked.
     const by = prng.below(100) < (isChange ? 85 : 8) ? "root" : this.#randomCaller();
     const [, ...kind] = this.#weighted(isChange ? this.#changes() : this.#otherCalls());
-    const [path, { name: role = "" }] = kind;
-    const isFull = path === "Auth/RoleGrantPermission" && this.#grants.get(role) === grantsMax;
-    return callBy(by, isFull ? ["Auth/RoleDelete", { role }] : kind);
+    const [path, { name: role = "", perm }] = kind;
+    if (path !== "Auth/RoleGrantPermission" || perm === undefined) return callBy(by, kind);
+    const earlier = this.#grants.get(role) ?? [];
+    if (earlier.length === grantsMax) return callBy(by, ["Auth/RoleDelete", { role }]);
+    // etcd may accept such a grant without effect, and etcd-ts then rejects it.
+    const { permType, ...range } = perm as JsonObject;
+    const sameKey = earlier.filter(({ key }) => key === range["key"]);
+    const narrows = sameKey.some((one) => one["range_end"] === range["range_end"] && one["permType"] !== permType);
+    const mayDiffer = permType !== 2 && narrows && sameKey.some((one) => one["range_end"] !== range["range_end"]);
+    return callBy(by, mayDiffer ? ["Auth/RoleRevokePermission", { role, ...range }] : kind);
   }
 
   /** Must be called for each result of `next` that the server accepted. */
-  accepted({ method, request: { name, role } }: AuthCall): void {
-    if (method === "RoleGrantPermission") this.#grants.set(name, (this.#grants.get(name) ?? 0) + 1);
+  accepted({ method, request: { name, role, perm } }: AuthCall): void {
+    if (method === "RoleGrantPermission")
+      this.#grants.set(name, [...(this.#grants.get(name) ?? []), perm as JsonObject]);
     if (method === "RoleDelete") this.#grants.delete(role);
   }
 

@@ -158,6 +158,16 @@ class Pair {
     return etcd;
   }
 
+  /** Returns whether etcd and etcd-ts accept a grant. They need not agree. */
+  acceptGrant(request: JsonObject): Promise<boolean[]> {
+    return Promise.all(
+      this.both.sides.map(async (side, i) => {
+        const headers = { token: this.#tokens.get("root")![i]! };
+        return (await side.callWith({ headers }, "Auth", "RoleGrantPermission", request)).status === 0;
+      }),
+    );
+  }
+
   /** Returns whether etcd and etcd-ts allow a user to write a key. They need not agree. */
   mayWrite(by: string, key: string): Promise<boolean[]> {
     return Promise.all(
@@ -234,20 +244,22 @@ describe("enabling authentication", { skip }, () => {
   });
   after(() => both?.stop());
 
-  test("an existing watch continues, and new requests on its stream are authorized", async (t) => {
-    const streams = both.sides.map(({ port }) => new GrpcStream(port, "/etcdserverpb.Watch/Watch"));
-    t.after(() => streams.forEach((stream) => stream.close()));
-    const expectSameResponse = async (request?: JsonObject): Promise<JsonObject> => {
+  test("new requests on an existing watch stream are authorized, and only etcd continues its watch", async (t) => {
+    const open = (): GrpcStream[] => both.sides.map(({ port }) => new GrpcStream(port, "/etcdserverpb.Watch/Watch"));
+    const [watching, idle] = [open(), open()];
+    t.after(() => [...watching, ...idle].forEach((stream) => stream.close()));
+    const expectSameResponse = async (streams: GrpcStream[], request: JsonObject): Promise<JsonObject> => {
       const [etcd, ours] = await Promise.all(streams.map((stream) => nextWatchResponse(stream, request)));
       assert.deepEqual(ours, etcd);
       return etcd!;
     };
     const watched = { key: base64("a") };
-    assert.equal((await expectSameResponse(watched))["created"], true);
+    assert.equal((await expectSameResponse(watching, watched))["created"], true);
     await pair.prepare();
-    assert.match(String((await expectSameResponse(watched))["cancel_reason"]), /user name is empty/);
+    assert.match(String((await expectSameResponse(idle, watched))["cancel_reason"]), /user name is empty/);
     await pair.call({ by: "root", service: "KV", method: "Put", request: { ...watched, value: base64("1") } });
-    assert.ok((await expectSameResponse())["events"]);
+    assert.ok((await nextWatchResponse(watching[0]!))["events"]);
+    await assert.rejects(nextWatchResponse(watching[1]!), /permission denied/);
   });
 
   // CVE-2026-33413: listing members, alarms and leases, and compaction, required no authorization.
@@ -288,7 +300,7 @@ describe("enabling authentication", { skip }, () => {
   });
 });
 
-test("a narrowing grant acts as in etcd up to 12 entries, and never allows more above that", { skip }, async (t) => {
+test("a narrowing grant takes effect or is rejected, where etcd may ignore it", { skip }, async (t) => {
   const both = await ServerPair.start({ etcd: cache, seed, flags: ["--bcrypt-cost=4"] });
   t.after(() => both.stop());
   const pair = new Pair(both);
@@ -315,8 +327,10 @@ test("a narrowing grant acts as in etcd up to 12 entries, and never allows more 
       await grant(PermissionType.READ, { key: base64("y") });
       assert.deepEqual(await pair.mayWrite(user, "n"), [true, true]);
 
-      await grant(PermissionType.READ, long);
+      const narrower = { name: role, perm: { permType: PermissionType.READ, ...long } };
+      const accepted = await pair.acceptGrant(narrower);
       const [etcd, ours] = await pair.mayWrite(user, "n");
+      assert.deepEqual(accepted, [true, !ours], "rejected exactly if the access remains");
       assert.equal(ours, size <= 12 && etcd, `${size} entries`);
       keptByEtcd.set(size, [...(keptByEtcd.get(size) ?? []), etcd!]);
 
@@ -347,7 +361,8 @@ async function compareCalls(
   for (let step = 0; step < steps; step++) {
     await before(step);
     if (prng.oneIn(8))
-      await pair.logIn(prng.oneIn(3) ? "root" : prng.pick(users), prng.oneIn(3) ? randomPassword(prng) : "one");
+      // Only etcd accepts an empty password.
+      await pair.logIn(prng.oneIn(3) ? "root" : prng.pick(users), (prng.oneIn(3) && randomPassword(prng)) || "one");
     const call = calls.next();
     // Keep root's password, so that root can still log in. Skip MoveLeader on clusters, because only the leader accepts
     // it.

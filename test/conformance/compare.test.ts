@@ -80,6 +80,9 @@ test("ignores how a watch's history is split, but not the position of other resp
   const differences = (...ours: JsonObject[]): number => compareOutcomes(operation, etcd, outcome(ours)).length;
   assert.equal(differences(created, events("a"), events("b", "c")), 0);
   assert.notEqual(differences(created, events("a"), events("c", "b")), 0);
+  const header = { revision: "5" };
+  assert.equal(differences(created, { ...events("a"), header }, events("b", "c")), 0);
+  assert.notEqual(differences(created, events("a"), { ...events("b", "c"), header }), 0);
   assert.notEqual(differences(created, events("a"), events("b")), 0);
   assert.notEqual(differences(events("a"), created, events("b", "c")), 0);
   assert.equal(differences(created, { ...events("a"), fragment: true }, events("b", "c")), 0);

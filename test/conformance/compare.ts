@@ -99,11 +99,14 @@ const normalizeTxn = (request: JsonObject, response: JsonObject): JsonObject => 
   return response["responses"] === undefined ? response : { ...response, responses };
 };
 
+const textWithoutRevision = (response: JsonObject): string =>
+  JSON.stringify(response, (name, value: unknown) => (name === "revision" ? undefined : value));
+
 /**
  * Merges consecutive responses that replay history into one list of events, because the servers split them differently.
  * etcd splits after 1,000 revisions. etcd-ts also splits at 256 KiB, which bounds what it buffers for a reader, and
- * such small responses need no fragmentation. watch.test.ts compares the exact responses for short histories and for
- * live changes.
+ * such small responses need no fragmentation. Only the last header's revision counts, because etcd-ts lowers the others
+ * to what it has sent. watch.test.ts compares the exact responses for short histories and for live changes.
  */
 const joinHistory = (responses: readonly Json[]): Json => {
   const joined: JsonObject[] = [];
@@ -112,7 +115,7 @@ const joinHistory = (responses: readonly Json[]): Json => {
     const before = joined.at(-1);
     if (before !== undefined && isJsonList(events) && isJsonList(before["events"])) {
       const { events: previousEvents, fragment: _, ...others } = before;
-      if (JSON.stringify(others) === JSON.stringify(rest)) {
+      if (textWithoutRevision(others) === textWithoutRevision(rest)) {
         const fragmentField = fragment === undefined ? {} : { fragment };
         joined[joined.length - 1] = { ...rest, ...fragmentField, events: [...previousEvents, ...events] };
         continue;

@@ -17,6 +17,7 @@ import {
   Prng,
   useManyCores,
   type JsonObject,
+  isLongRun,
 } from "../support/index.js";
 import { report, runOperations, runSeed, shrink, type Programs, type RunResult } from "./drive.js";
 import { everyHttp } from "./generate-http.js";
@@ -31,8 +32,7 @@ interface RegressionSeed {
   readonly operations: number;
 }
 
-const isLong = process.env["LONG"] === "1";
-const operationsDefault = isLong ? 10_000 : 4000;
+const operationsDefault = isLongRun() ? 10_000 : 4000;
 const shrinkBudgetMs = 90_000;
 const seedsFile = join(packageRoot, "test", "conformance", "regression-seeds.json");
 
@@ -146,7 +146,7 @@ test("rejects writes over the quota, and raises and clears the alarm, as etcd do
   assert.equal(mismatches.length, 0, mismatches.map(report).join("\n"));
 });
 
-if (isLong && !isReplay()) {
+if (isLongRun() && !isReplay()) {
   for (const { seed, operations } of readSeeds()) {
     test(`regression seed ${seed}`, { skip }, (t) => checkSeed(t, seed, operations));
   }

@@ -35,7 +35,7 @@ const sortTarget = (prng: Prng): number => (prng.oneIn(60) ? prng.pick([5, -1, 9
 export const someRange = (context: Context): JsonObject => {
   const { prng, current } = context;
   const base: JsonObject = prng.oneIn(80) ? { range_end: someKey(prng) } : { ...someInterval(prng) };
-  return withOptions(base, [
+  const range = withOptions(base, [
     [prng.oneIn(3), () => ({ limit: someLimit(prng) })],
     [prng.oneIn(4), () => ({ revision: someRevision(prng, current) })],
     [prng.oneIn(3), () => ({ sort_order: sortOrder(prng) })],
@@ -46,6 +46,8 @@ export const someRange = (context: Context): JsonObject => {
     [prng.oneIn(5), () => someFilter(context)],
     [prng.oneIn(8), () => someFilter(context)],
   ]);
+  // With a sort target but no sort order, only etcd applies the limit before it sorts.
+  return range["limit"] && range["sort_target"] && !range["sort_order"] ? { ...range, sort_order: 1 } : range;
 };
 
 /** Returns a random PutRequest for `key`, which defaults to a random key. */

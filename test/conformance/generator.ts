@@ -59,7 +59,7 @@ interface AlarmPair {
 
 /**
  * Returns a RangeStream request, never with a sort target but no sort order. In that case etcd 3.7.4 sorts each message
- * and resumes after the key that sorted last, so it skips keys or repeats them forever. etcd-ts streams in key order.
+ * and resumes after the key that sorted last, so it skips keys or repeats them forever. etcd-ts fails the call.
  */
 const someStreamed = (context: Context): JsonObject => {
   const { sort_target, ...rest } = someRange(context) as JsonObject & { sort_target?: Json };

@@ -5,7 +5,16 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { etcdutl, ours, succeed } from "../e2e/data-dir/harness.js";
-import { base64, callAt, clientv3Program, Cluster, etcdBinaries, stableLeaderFlags, until } from "../support/index.js";
+import {
+  base64,
+  callAt,
+  clientv3Program,
+  Cluster,
+  etcdBinaries,
+  stableLeaderFlags,
+  until,
+  isLongRun,
+} from "../support/index.js";
 import { oldestEtcd36Version, supportedEtcdVersions, type ClusterMember, type JsonObject } from "../support/index.js";
 import { isExtension, stopsEtcd } from "./boundaries/etcd-rules.js";
 import { Clientv3Load } from "./boundaries/load.js";
@@ -130,11 +139,10 @@ async function switchAndSwitchBack(round: Round, t: TestContext): Promise<void> 
   t.diagnostic(`clientv3 wrote and read back ${load.roundTrips} values`);
 }
 
-const isLong = process.env["LONG"] === "1";
 const scenarios: Record<string, Scenario> = {};
-for (const version of isLong ? supportedEtcdVersions : [oldestEtcd36Version])
+for (const version of isLongRun() ? supportedEtcdVersions : [oldestEtcd36Version])
   scenarios[`etcd ${version} applies the boundary values that etcd-ts proposes alike`] = (round) =>
     sendNextTo(version, round);
-if (isLong)
+if (isLongRun())
   scenarios["a cluster goes from etcd 3.6 to etcd-ts and back, under a load and boundary values"] = switchAndSwitchBack;
 await testInRounds(scenarios, clientv3 === null && "Go is missing");

@@ -37,7 +37,8 @@ interface Side {
 }
 
 const startSide = async (options: MemberOptions): Promise<Side> => {
-  const member = await Member.start(options);
+  // Some operations send a foreign Origin header, which only etcd allows by default.
+  const member = await Member.start({ ...options, flags: [...(options.flags ?? []), "--cors=*"] });
   await waitForStorageVersion(options.clientPort);
   return { member, target: new Target(options.clientPort) };
 };

@@ -3,7 +3,7 @@
  * and evaluates the rules. The rules are those in scripts/monitoring/, or those of another file, such as the one that
  * etcd publishes:
  *
- *   ALERTS=FILE node --test dist/test/e2e/alerts.test.js
+ *   ALERTS=FILE npm test -- test/e2e/alerts.test.ts
  */
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
@@ -50,6 +50,7 @@ const notTriggered = new Set([
   "EtcdMemberBehind",
   "EtcdFewDescriptorsLeft",
   "EtcdBackupLate",
+  "EtcdBackupGap",
   "EtcdBackupConflict",
   "EtcdCertificateExpires",
 ]);

@@ -1,21 +1,15 @@
 /**
- * Runs the commands in docs/backup.md as written, with only addresses and directories substituted. Each restored state
- * is compared with what the server reported at that revision or time: HashKV, leases and users.
+ * Runs the commands in docs/backup.md and docs/recovery.md, with only addresses and directories substituted. Each
+ * restored state is compared with what the server reported at that revision or time: HashKV, leases and users.
  */
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
 import { after, before } from "node:test";
 import {
   base64,
   callOn,
-  extendedTest,
   GrpcClient,
   Member,
   ourBinDir,
-  packageRoot,
-  previousRelease,
-  previousServer,
   Prng,
   temporaryDir,
   test,
@@ -36,9 +30,14 @@ const serving: Member[] = [];
 
 const bucket = new Bucket();
 let dir: TemporaryDir;
-/** The commands in docs/backup.md, in order. */
-let commands: readonly string[];
-/** Stands for the first two of them, which need systemd and which release/runbooks.test.ts runs. */
+const [monitor = ""] = await blocksOf("backup.md", "sh", "Monitor backups");
+const [verify = ""] = await blocksOf("backup.md", "sh", "Verify a backup");
+const [moveAway = ""] = await blocksOf("backup.md", "sh", "One location, one lineage");
+const [saveSnapshot = ""] = await blocksOf("backup.md", "sh", "Manual snapshots");
+const [restoreOne = ""] = await blocksOf("recovery.md", "sh", "Restore one member");
+const [restoreEarlier = ""] = await blocksOf("recovery.md", "sh", "Point-in-time recovery");
+const [listMembers = "", restoreOnHost = ""] = await blocksOf("recovery.md", "sh", "Restore a cluster");
+/** Stands for the commands that enable backups, which need systemd and which release/runbooks.test.ts runs. */
 const startWithBackup = "etcd --data-dir /var/lib/etcd --backup-to /mnt/backup/etcd";
 
 /** Replaces the addresses and directories in a documented command with those of this test. */
@@ -165,9 +164,6 @@ before(async () => {
   if (skip !== false) return;
   await bucket.open();
   dir = await temporaryDir();
-  const page = await readFile(join(packageRoot, "docs", "backup.md"), "utf8");
-  commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, command = ""]) => command);
-  assert.equal(commands.length, 10);
   member = await serve(startWithBackup);
   await member.waitForLog("the backup has a snapshot");
   const client = new GrpcClient(2379, `${net}.1`);
@@ -187,15 +183,12 @@ test("etcdutl lists the restorable range, and the metrics report the backup's pr
   let output = "";
   const isRestorable = /^etcd_backup_restorable_timestamp_seconds 1\.\d+e\+09$/m;
   // The metrics lag the files by a second.
-  await until(
-    async () => isRestorable.test((output = await runCommand(commands[2]!))),
-    "the metrics report the backup",
-  );
+  await until(async () => isRestorable.test((output = await runCommand(monitor))), "the metrics report the backup");
   assert.match(output, new RegExp(`│ +${lastRevision} │ +2\\S+Z │ +1 │`));
   await assertShownOutput(["backup.md", "Monitor backups"], output);
   assert.match(output, /^etcd_backup_late 0$/m);
   assert.match(output, /^etcd_backup_conflict 0$/m);
-  assert.match(await runCommand(commands[3]!), new RegExp(`│ +${lastRevision} │`));
+  assert.match(await runCommand(verify), new RegExp(`│ +${lastRevision} │`));
 });
 
 test("restores the exact state at each revision and time", { skip }, async () => {
@@ -221,21 +214,6 @@ test("restores the exact state at each revision and time", { skip }, async () =>
   );
 });
 
-for (const commit of process.env["LONG"] === "1" ? [previousRelease, "33da3377", "5cfd5772"] : [previousRelease]) {
-  extendedTest(`etcdutl of commit ${commit} restores this version's backup`, { skip }, async (t) => {
-    const previous = await previousServer(commit);
-    if (previous === null) return t.skip(`this clone lacks commit ${commit}`);
-    const { revision, hash } = restorePoints.at(-1)!;
-    const etcdutl = join(dirname(previous), "etcdutl");
-    await runCommand(
-      `${etcdutl} snapshot restore /mnt/backup/etcd --to-revision ${revision} --data-dir /var/lib/${commit}`,
-    );
-    const output = JSON.parse(await runCommand(`${etcdutl} hashkv /var/lib/${commit} -w json`)) as JsonObject;
-    assert.deepEqual([output["hash"], output["hashRevision"]], [hash, revision]);
-    await runCommand(`${etcdutl} snapshot restore /mnt/backup/etcd --data-dir /var/lib/${commit}-newest`);
-  });
-}
-
 test("a killed member resumes its backup, and a graceful shutdown backs up the last writes", { skip }, async () => {
   await member.kill();
   member = await serve(startWithBackup);
@@ -250,15 +228,15 @@ test("a killed member resumes its backup, and a graceful shutdown backs up the l
 });
 
 test("restores a single member, also to an earlier state, and backs it up to an S3 bucket", { skip }, async () => {
-  const [restore = "", start = ""] = commands[4]!.split("\n");
-  await assertShownOutput(["backup.md", "Restore one member"], await runCommand(restore));
-  await assertShownOutput(["backup.md", "Point-in-time recovery"], await runCommand(commands[5]!));
+  const [restore = "", start = ""] = restoreOne.split("\n");
+  await assertShownOutput(["recovery.md", "Restore one member"], await runCommand(restore));
+  await assertShownOutput(["recovery.md", "Point-in-time recovery"], await runCommand(restoreEarlier));
   assert.match(await runCommand("etcdutl hashkv /var/lib/earlier -w json"), /"hashRevision":5,/);
   member = await serve(start.replace("/mnt/backup/etcd-2", "s3://bucket/etcd"));
   await member.waitForLog("the backup has a snapshot");
   const { kvs } = await callHost("KV/Range", { key: base64("last") });
   assert.equal((kvs as JsonObject[])[0]!["value"], base64("one"));
-  const saved = await runCommand(`cd /var/lib/; ${commands[9]!}`);
+  const saved = await runCommand(`cd /var/lib/; ${saveSnapshot}`);
   await assertShownOutput(["backup.md", "Manual snapshots"], saved);
   assert.match(saved, /│ +3\.7\.0 │/);
   const { header } = await callHost("KV/Put", { key: base64("last"), value: base64("two") });
@@ -274,8 +252,10 @@ test("restores a single member, also to an earlier state, and backs it up to an 
 test("restores a cluster, whose backup continues without a gap when the leader is killed", { skip }, async (t) => {
   const operator = new Operator(dir.path, ourBinDir);
   t.after(() => operator.killMembers());
-  const steps = [...commands.slice(6, 8), ...(await blocksOf("recovery.md", "sh", "Start the restored members"))];
-  const restore = withoutTls(steps.join("")).replaceAll("/mnt/backup/", localize("/mnt/backup/"));
+  await runCommand("cp -a /mnt/backup/etcd /mnt/backup/service");
+  const steps = [restoreOnHost, ...(await blocksOf("recovery.md", "sh", "Start the restored members"))];
+  const setLocation = `echo ETCD_BACKUP_TO=${localize("/mnt/backup/service")} >> "$settings"; . "$settings"\n`;
+  const restore = [setLocation, await runCommand(withoutTls(listMembers)), ...steps].join("");
   const variables = `export PATH='${PATH}' ETCD_ELECTION_TIMEOUT=5000`;
   await Promise.all(
     hosts.map((host) => operator.serve(host, "etcd", variables, configureOn(host), shellOn(host), restore)),
@@ -283,9 +263,9 @@ test("restores a cluster, whose backup continues without a gap when the leader i
   const started = hosts.map((host) => operator.serving.get(host)!);
   const { members } = await callHost("Cluster/MemberList", { linearizable: true });
   assert.deepEqual((members as JsonObject[]).map(({ name }) => name).toSorted(), ["n1", "n2", "n3"]);
-  await until(async () => (await ranges("etcd-2")).length === 1, "the new cluster has a backup");
+  await until(async () => (await ranges("service")).length === 2, "the new cluster has a backup");
   const { header } = await callHost("KV/Put", { key: base64("next") });
-  await until(() => isStored(Number((header as JsonObject)["revision"]), "etcd-2"), "the put is in the backup");
+  await until(() => isStored(Number((header as JsonObject)["revision"]), "service"), "the put is in the backup");
   let leader = -1;
   await until(async () => {
     const states = await Promise.all(hosts.map((host) => callHost("Maintenance/Status", {}, host)));
@@ -300,8 +280,8 @@ test("restores a cluster, whose backup continues without a gap when the leader i
     return response !== null;
   };
   await until(isPut, "there is a new leader");
-  await until(() => isStored(revision, "etcd-2"), "the new leader resumes the backup");
-  assert.equal((await ranges("etcd-2")).length, 1);
+  await until(() => isStored(revision, "service"), "the new leader resumes the backup");
+  assert.equal((await ranges("service")).length, 2);
 });
 
 const checksums = (): Promise<string> => runCommand("cd /mnt/backup/etcd; sha256sum */*");
@@ -332,7 +312,7 @@ test(
       await until(async () => /^etcd_backup_conflict 1$/m.test(await runCommand(metrics)), "the metric is set");
     }
     assert.equal(await checksums(), before);
-    await runCommand(commands[8]!);
+    await runCommand(moveAway);
     await member.waitForLog("the backup has a snapshot");
     await until(async () => /^etcd_backup_conflict 0$/m.test(await runCommand(metrics)), "the metric is cleared");
   },

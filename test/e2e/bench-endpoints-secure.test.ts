@@ -18,6 +18,7 @@ import {
   temporaryDir,
   temporaryDirOf,
   until,
+  skipUnlessLong,
 } from "../support/index.js";
 import { programEnv, runProgram } from "./pair.js";
 import { programPath } from "./tools/harness.js";
@@ -33,7 +34,8 @@ interface BenchResult {
 }
 
 function startBench(args: readonly string[], variables = {}): { pid: number; result: Promise<BenchResult> } {
-  const line = [benchProgram, "--only=put-200", "--warmup=0.1", "--seconds=0.75", "--keys=1000", ...args];
+  const load = args.includes("--kubernetes") ? ["--nodes=40"] : ["--only=put-200", "--keys=1000"];
+  const line = [benchProgram, ...load, "--warmup=0.1", "--seconds=0.75", ...args];
   const child = spawn(process.execPath, line, {
     env: { ...process.env, ...variables },
     stdio: ["ignore", "pipe", "pipe"],
@@ -61,6 +63,12 @@ function assertMeasured({ code, output }: BenchResult, members: number): void {
     each.members.filter(({ fsyncP99Ms }) => fsyncP99Ms > 0).length,
   ]);
   assert.deepEqual(summary, [[0, members]], output);
+}
+
+/** Asserts that --kubernetes has measured its size. On a busy machine, the size can miss a limit. */
+function assertMeasuredNodes({ output }: BenchResult, condition: RegExp): void {
+  assert.match(output, /^40 .* (passed|missed)/m);
+  assert.match(output, condition);
 }
 
 function assertFailed({ code, output }: BenchResult, message: RegExp): void {
@@ -141,8 +149,7 @@ const cache = await etcdBinaries();
 const servers = { "etcd-ts": ourCommand(), etcd: cache.kind === "ready" ? [cache.binaries.etcd] : [] };
 
 for (const [name, command] of Object.entries(servers)) {
-  const needsLong = name === "etcd" && process.env["LONG"] !== "1";
-  const skip = needsLong ? "needs LONG=1" : command.length === 0 && "etcd is not available";
+  const skip = (name === "etcd" && skipUnlessLong) || (command.length === 0 && "etcd is not available");
 
   test(`${name}: loads a mutual-TLS cluster, and verifies its certificates`, { skip }, async (t) => {
     const dir = await temporaryDir();
@@ -156,6 +163,8 @@ for (const [name, command] of Object.entries(servers)) {
 
     assertMeasured(await bench([endpoints("https://localhost"), ...client, patientDial], variables), 3);
     assertMeasured(await bench([endpoints("127.0.0.1"), ...client, patientDial, "--insecure-skip-tls-verify"]), 3);
+    const nodes = await bench([endpoints("https://localhost"), ...client, patientDial, "--kubernetes"], variables);
+    assertMeasuredNodes(nodes, /clients +TLS with a client certificate\n.*between members +TLS/);
     const [wrongHost, wrongCa, anonymous] = await Promise.all([
       bench([endpoints("127.0.0.1"), ...client], variables),
       bench([endpoints("localhost"), ...client, `--cacert=${otherCa.certFile}`]),
@@ -182,6 +191,10 @@ for (const [name, command] of Object.entries(servers)) {
       assertMeasured(result, 3);
       assert.ok(!result.output.includes(password));
     }
+    assertFailed(await bench([...base, `--user=bench:${password}`, "--yes", "--kubernetes"]), /the root role/);
+    const nodes = await bench([...base, `--user=root:${password}`, "--kubernetes"]);
+    assertMeasuredNodes(nodes, /credentials +user and password/);
+    assert.ok(!nodes.output.includes(password));
     const tuned = await bench([...base, `--user=bench:${password}`, "--yes", "--tune"]);
     assert.equal(tuned.code, 0, tuned.output);
     assert.match(tuned.output, /^ETCD_ELECTION_TIMEOUT=\d+$/m);

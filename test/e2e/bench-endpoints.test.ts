@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { base64, Cluster, ourCommand, packageRoot, until, type ClusterMember } from "../support/index.js";
+import { runOwnEtcdctl } from "./own-etcdctl.js";
 
 const bench = join(packageRoot, "dist", "bench", "load", "main.js");
 const prefix = "etcd-ts-bench/";
@@ -42,15 +43,33 @@ const put = (key: string): Promise<unknown> => member.call("KV/Put", { key: base
 const readFirstRevision = (): Promise<unknown> => member.call("KV/Range", { key: base64("mine"), revision: "1" });
 
 describe("an empty cluster", () => {
+  test("gets no tuning advice, and the error is named, if requests fail", async () => {
+    const args = [`--endpoints=127.0.0.1:${member.clientPort}`, "rate", "set", prefix, "100"];
+    assert.equal((await runOwnEtcdctl(args)).stderr, "");
+    const { output, exited } = load("--quick", "--tune", "--seconds=0.3");
+    await exited;
+    assert.match(output(), /^In put-100x10, [\d,]+ failed: Unknown: etcdserver: too many requests/m);
+    assert.match(output(), /There is no tuning advice/);
+    assert.doesNotMatch(output(), /Recommended|ETCD_/);
+  });
+
   test("is compacted after the run", async () => {
     const { exited, output } = load("--seconds=2");
     assert.deepEqual(await exited, [0, null], output());
     await assert.rejects(readFirstRevision(), /compacted/);
   });
 
+  test("keeps the history of another client's deleted keys", async () => {
+    await put("mine");
+    await member.call("KV/DeleteRange", { key: base64("mine") });
+    const { exited, output } = load("--only=put-200", "--seconds=0.3");
+    assert.deepEqual(await exited, [0, null], output());
+    await readFirstRevision();
+  });
+
   test("keeps its history if another client writes during the run", async () => {
     const { exited, output } = load("--only=put-200", "--seconds=2");
-    await until(async () => (await written()) > 1, "the load has started");
+    await until(async () => (await written()) > 2, "the load has started");
     await put("mine");
     assert.deepEqual(await exited, [1, null], output());
     assert.match(output(), /history remains.*another client/s);
@@ -59,7 +78,7 @@ describe("an empty cluster", () => {
 
   test("causes a short error, and is cleaned up, if it restarts during the run", async () => {
     const { exited, output } = load("--only=put-200", "--seconds=600");
-    await until(async () => (await written()) > 1, "the load has started");
+    await until(async () => (await written()) > 2, "the load has started");
     await member.member!.kill();
     await member.relaunch().ready();
     assert.deepEqual(await exited, [1, null], output());
@@ -113,23 +132,23 @@ describe("a running cluster", () => {
   beforeEach(() => put("mine"));
 
   test("keeps another client's key under the benchmark's prefix", async () => {
-    await put(`${prefix}mine`);
+    for (const name of ["mine", "2024-results", "000000000001-mine"]) await put(`${prefix}${name}`);
     const { exited, output } = load("--yes", "--seconds=2");
     assert.deepEqual(await exited, [0, null], output());
-    assert.match(output(), /holds 2 keys/);
-    assert.equal(await written(), 1);
+    assert.match(output(), /holds 4 keys/);
+    assert.equal(await written(), 3);
   });
 
   test("is not benchmarked without --yes if it holds other data", async () => {
     const { exited, output } = load();
     assert.deepEqual(await exited, [1, null], output());
-    assert.match(output(), /holds 1 keys that the benchmark did not write.*--yes/s);
+    assert.match(output(), /holds 1 key that the benchmark did not write.*--yes/s);
   });
 
   test("is benchmarked, gets a diagnosis, and keeps only its original data", async () => {
     const { exited, output } = load("--yes", "--seconds=2");
     assert.deepEqual(await exited, [0, null], output());
-    assert.match(output(), /WAL fsync, p99.*failed requests\W+0\W+0\W+met.*Put throughput is limited by/s);
+    assert.match(output(), /members with a slow disk.*failed requests\W+0\W+0\W+met.*Put throughput is limited by/s);
     assert.equal(await written(), 0);
     assert.equal(await count("\0", "\0"), 1);
   });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { etcdBinaries, packageRoot, temporaryDirOf } from "../support/index.js";
+import { etcdBinaries, packageRoot, temporaryDirOf, skipUnlessLong } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
 interface Result {
@@ -14,7 +14,7 @@ interface Result {
 
 const main = join(packageRoot, "dist", "bench", "load", "main.js");
 const skip = (await etcdBinaries()).kind === "skipped" && "Go is missing";
-const longOnly = { skip: skip || (process.env["LONG"] !== "1" && "set LONG=1") };
+const longOnly = { skip: skip || skipUnlessLong };
 
 async function bench(...args: string[]): Promise<{ results: Result[]; stdout: string; stderr: string }> {
   const all = [main, "--large-store", "--turns=1", "--seconds=1.5", "--warmup=0.2", "--rate=300", ...args];

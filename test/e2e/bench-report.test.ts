@@ -43,6 +43,7 @@ test("recommends settings, and compares two runs on one page", async (t) => {
 
   const page = await openPage(t, pathToFileURL(after).href);
   await see(page, /A hung leader is replaced in about/);
+  assert.equal(await page.getByRole("row", { name: /^server etcd-ts \S+ etcd-ts / }).count(), 1);
   await see(page, "Comparison with the earlier run");
   const count = (name: string, shape: string): Promise<number> =>
     page.getByRole("img", { name }).locator(shape).count();

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { condaPackage, etcdBinaries, kubernetesVersion, packageRoot } from "../support/index.js";
+import { condaPackage, etcdBinaries, kubernetesVersion, packageRoot, skipUnlessLong } from "../support/index.js";
 import { runProgram } from "./pair.js";
 
 type Readings = Readonly<Record<string, number>>;
 
 const main = join(packageRoot, "dist", "bench", "load", "main.js");
 const skip = (await etcdBinaries()).kind === "skipped" && "Go is missing";
-const longOnly = { skip: skip || (process.env["LONG"] !== "1" && "set LONG=1") };
+const longOnly = { skip: skip || skipUnlessLong };
 
 /** Returns the results of etcd-ts and of etcd. */
 async function bench(workload: string, ...args: string[]): Promise<[ours: Readings, etcd: Readings]> {

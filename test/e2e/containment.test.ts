@@ -21,7 +21,7 @@ import {
   type ClusterMember,
 } from "../support/index.js";
 import { blocksOf } from "./cluster/operator.js";
-import { ownEtcdctl } from "./own-etcdctl.js";
+import { ownEtcdctl, runOwnEtcdctl } from "./own-etcdctl.js";
 
 const quotaBytes = 16 << 20;
 /** A commit after every change keeps the size current, so that a flood stops close to the quota. */
@@ -81,6 +81,20 @@ async function compact(client: Client, member: ClusterMember): Promise<void> {
 const metricOf = (member: ClusterMember, name: string, prefix: string): Promise<number> =>
   readMetric(member.clientPort, `${name}\\{prefix="${prefix}"\\}`);
 
+const ctl = async ({ clientPort }: ClusterMember, ...args: string[]): Promise<string> =>
+  (await runOwnEtcdctl([`--endpoints=127.0.0.1:${clientPort}`, ...args])).stdout;
+
+test("without --metrics-key-names, /metrics names no key, and doctor names the restricted prefix", async (t) => {
+  const [client, member] = await start(t, [[...ours, "--prefix-rates=/secret/=1000000"]]);
+  await ctl(member, "quota", "set", "/secret/", "--keys=100000");
+  assert.equal(await flood(client, member, (i) => `/secret/${i}`), containing("/secret/"));
+  const text = await (await fetch(`http://127.0.0.1:${member.clientPort}/metrics`)).text();
+  assert.doesNotMatch(text, /secret|\/other/);
+  for (const series of ['etcd_contained_prefix{prefix=""} 1', 'prefix="#1"', 'limit="prefix"'])
+    assert.ok(text.includes(series), series);
+  assert.match(await ctl(member, "doctor"), /rejects puts under "\/secret\/"/);
+});
+
 extendedTest(
   "a workload that fits the quota is warned about but not restricted, although its file is larger",
   async (t) => {
@@ -89,12 +103,13 @@ extendedTest(
     for (let i = 0; i < (0.97 * quotaBytes) / 4300; i++) await client.put(`/import/${i}`, value.slice(0, 4200));
     assert.ok(statSync(join(member.dataDir, "member", "snap", "db")).size > 1.5 * quotaBytes);
     await member.member!.waitForLog("the database is near its quota");
-    assert.equal(await metricOf(member, "etcd_growing_prefix", "/import/"), 1);
+    assert.equal(await metricOf(member, "etcd_growing_prefix", ""), 1);
+    assert.match(await ctl(member, "doctor"), /most of the newest data is under "\/import\/"/);
   },
 );
 
 test("the flooded prefix is restricted at the quota, until the database is just below it again", async (t) => {
-  const [client, member] = await start(t);
+  const [client, member] = await start(t, [[...ours, "--metrics-key-names"]]);
   assert.equal(await flood(client, member, (i) => `/large/${i}`, 700), null);
   assert.equal(await flood(client, member, (i) => `/flood/${i}`), containing("/flood/"));
   assert.ok((await inUseBytesOf(member)) >= quotaBytes);
@@ -190,13 +205,13 @@ test("every member restricts the prefix: a follower, a new leader, and one that 
   assert.deepEqual(await alarmsOf(leader), []);
 });
 
-test("the commands of docs/containment.md print what the page shows", async (t) => {
+test("the commands of docs/maintenance.md print what the page shows", async (t) => {
   const [client, member] = await start(t);
   assert.equal(await flood(client, member, (i) => `/config/${i}`, 300), null);
   await member.call("KV/DeleteRange", { key: base64(otherKey) });
   await member.call("KV/Compact", { revision: String(await client.put("/config/last", "")), physical: true });
   assert.equal(await flood(client, member, (i) => `/jobs/${i}`), containing("/jobs/"));
-  const lines = (await blocksOf("containment.md", "console")).join("").split("\n");
+  const lines = (await blocksOf("maintenance.md", "console")).join("").split("\n");
   const script = lines.flatMap((line) => (line.startsWith("$ ") ? line.slice(2) : [])).join("\n");
   const env = {
     PATH: `${dirname(ownEtcdctl)}:${process.env["PATH"]}`,

@@ -19,6 +19,7 @@ import {
   temporaryDir,
   test,
   type MemberOptions,
+  isLongRun,
 } from "../support/index.js";
 import { checkRound } from "./crash-check.js";
 import { Load } from "./crash-load.js";
@@ -27,7 +28,7 @@ import { History } from "./history.js";
 
 const command = ourCommand();
 const basicRounds = 8;
-const extendedRounds = Number(process.env["ROUNDS"] ?? (process.env["LONG"] === "1" ? 50 : 12));
+const extendedRounds = Number(process.env["ROUNDS"] ?? (isLongRun() ? 50 : 12));
 
 /** Starts a member. Sometimes first launches it and kills it during startup. */
 const restart = async (options: MemberOptions, prng: Prng): Promise<Member> => {

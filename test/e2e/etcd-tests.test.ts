@@ -3,10 +3,8 @@
  * which takes about 20 minutes. Those that need an idle machine are in alone/.
  */
 import { describe, test, type TestContext } from "node:test";
-import { etcdBinaries, previousEtcdVersion } from "../support/index.js";
+import { etcdBinaries, previousEtcdVersion, isLongRun } from "../support/index.js";
 import { etcdSuitePasses, namespacesSkip } from "./etcd-suite.js";
-
-const isLong = process.env["LONG"] === "1";
 
 /** Many tests have variants that differ only in where TLS is used. Short runs skip all but one. */
 const tlsVariants = "(No|Peer|Auto)TLS|ClientTLSDisable|(Interactive|KeepAlive)ClientTLS";
@@ -66,8 +64,8 @@ const run = (t: TestContext, suite: "e2e" | "common"): Promise<void> => {
   const { short, skipped, passedMin } = selections[suite];
   return etcdSuitePasses(t, {
     suite,
-    ...(!isLong && { only: short }),
-    skipped: [...skipped, ...(isLong ? [] : [tlsVariants, clusterSizeVariants, portVariants])],
+    ...(!isLongRun() && { only: short }),
+    skipped: [...skipped, ...(isLongRun() ? [] : [tlsVariants, clusterSizeVariants, portVariants])],
     passedMin,
     env: { E2E_TEST_MINIMAL: "true" },
   });
@@ -80,8 +78,8 @@ const runMixed = async (t: TestContext): Promise<void> => {
   await etcdSuitePasses(t, {
     suite: "e2e",
     servers: { "etcd-last-release": previous.binaries.etcd },
-    only: isLong ? "^TestMixVersions" : "^TestMixVersions.*/(LastVersion-|MinorityLastVersion)",
-    passedMin: isLong ? 8 : 4,
+    only: isLongRun() ? "^TestMixVersions" : "^TestMixVersions.*/(LastVersion-|MinorityLastVersion)",
+    passedMin: isLongRun() ? 8 : 4,
   });
 };
 

@@ -1,9 +1,9 @@
-/** Tests which WAL entries --force-new-cluster keeps. */
+/** Tests when --force-new-cluster applies, and which WAL entries it keeps. */
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { base64, callAt, Cluster, stableLeaderFlags } from "../support/index.js";
+import { base64, callAt, Cluster, stableLeaderFlags, type ClusterMember, type Member } from "../support/index.js";
 import { ours, putKeys, Site, summaryOf } from "./data-dir/harness.js";
 
 const keepWal = ["--force-new-cluster", "--force-new-cluster-keep-wal"];
@@ -37,13 +37,13 @@ test("a sole voter with a learner keeps every acknowledged write", async (t) => 
   assert.equal((await site.read(ours, "--force-new-cluster")).keys, "5");
 });
 
-test("with the whole WAL, either of two members keeps every acknowledged write, also after a restart", async (t) => {
+test("either of two members keeps every acknowledged write, also after a restart", async (t) => {
   const cluster = await Cluster.start([ours, ours], [laggingDatabase]);
   t.after(() => cluster.stop());
   await putKeys((await cluster.leader()).member!, "key", 5);
   await Promise.all(cluster.members.map(({ member }) => member!.kill()));
   for (const survivor of cluster.members) {
-    for (const flags of [keepWal, []]) {
+    for (const flags of [["--force-new-cluster"], []]) {
       const member = survivor.launch(ours, "", "new", flags);
       await member.ready();
       assert.equal((await summaryOf(member)).keys, "5");
@@ -52,7 +52,7 @@ test("with the whole WAL, either of two members keeps every acknowledged write, 
   }
 });
 
-test("by default, one of several voters discards the entries beyond its commit index, and logs them", async (t) => {
+test("one of several voters keeps the entries beyond its commit index", async (t) => {
   const cluster = await Cluster.start([ours, ours], stableLeaderFlags);
   t.after(() => cluster.stop());
   const leader = await cluster.leader();
@@ -62,7 +62,32 @@ test("by default, one of several voters discards the entries beyond its commit i
   await leader.member!.kill();
   await follower.kill();
   const member = leader.launch(ours, "", "new", ["--force-new-cluster"]);
-  assert.match(await member.waitForLog("discarding uncommitted WAL entries"), /"warn".*"entries":[1-9].*keep-wal/);
   await member.ready();
-  assert.equal((await summaryOf(member)).keys, "0");
+  assert.equal((await summaryOf(member)).keys, "1");
+});
+
+test("the flag is refused next to a running majority, and ignored once it has been applied", async (t) => {
+  const cluster = await Cluster.start([ours, ours, ours]);
+  t.after(() => cluster.stop());
+  const [first, ...others] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
+  const force = (): Member => first.launch(ours, "", "new", ["--force-new-cluster"]);
+  const count = async (): Promise<unknown> => ((await first.call("Cluster/MemberList", {}))["members"] as []).length;
+  await first.member!.kill();
+  const refused = force();
+  assert.equal((await refused.exited).code, 1);
+  assert.match(refused.log.at(-1)!, /a majority of the cluster is running/);
+
+  await Promise.all(others.map(({ member }) => member!.kill()));
+  await force().ready();
+  await first.call("Cluster/MemberAdd", { peerURLs: [others[0].peerUrl], isLearner: true });
+  await first.member!.kill();
+  await force().ready();
+  assert.match(await first.member!.waitForLog("ignoring --force-new-cluster"), /member\/forced/);
+  assert.equal(await count(), 2);
+
+  await first.member!.kill();
+  await first.launch(ours, "", "new").ready();
+  await first.member!.kill();
+  await force().ready();
+  assert.equal(await count(), 1);
 });

@@ -13,6 +13,7 @@ import {
   readMetric,
   temporaryDir,
   until,
+  isLongRun,
 } from "../support/index.js";
 
 /** An unknown field, which costs only the thread that parses it. */
@@ -65,7 +66,7 @@ test("the gateway's threads start on demand, and share the member's metrics, aud
   await checkMetric();
   assert.equal(await httpThreadsOf(member), 1);
   await load();
-  if (process.env["LONG"] === "1") {
+  if (isLongRun()) {
     await until(async () => (await httpThreadsOf(member)) === 1, "the further threads exit");
     await checkMetric();
     await load();

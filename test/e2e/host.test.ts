@@ -1,12 +1,13 @@
 /** Tests members on hosts that forbid something, or whose environment changes while they run. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, renameSync, rmdirSync, symlinkSync } from "node:fs";
+import { execFileSync, spawnSync } from "node:child_process";
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import {
   base64,
   callAt,
+  canMockLimits,
   longTimeoutFlags,
   Member,
   optionsWithFixedIds,
@@ -17,6 +18,7 @@ import {
   sourceBinaries,
   temporaryDir,
   until,
+  withMockLimits,
   type MemberOptions,
   type Restriction,
 } from "../support/index.js";
@@ -129,6 +131,62 @@ for (const [restriction, advice] of [
 test("under a filter that kills Node.js, the npm package's command names the setting and writes nothing", (t) => {
   const wrapper = (dir: string): string[] => restrictingWrapper("kill eventfd2", dir);
   return assertExplained(t, wrapper, "SystemCallFilter=@system-service", [sourceBinaries.etcd]);
+});
+
+test("under a profile that forbids clone3, the npm package's command names it and writes nothing", (t) =>
+  assertExplained(t, (dir) => restrictingWrapper("deny clone3", dir), "Allow clone3", [sourceBinaries.etcd]));
+
+/** Returns the size of a member's writable private mappings. */
+const dataBytesOf = ({ pid }: Member): number =>
+  1024 * Number(/^VmData:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "latin1"))![1]);
+
+test("a limit on reserved memory", async (t) => {
+  const { member } = await launch(t, () => ({}));
+  await member.ready();
+  const startBytes = dataBytesOf(member);
+  const allow = (bytes: number): unknown =>
+    execFileSync("prlimit", [`--pid=${member.pid}`, `--data=${dataBytesOf(member) + bytes}:`]);
+
+  await t.test("fails a job whose thread does not fit, and not the member", async () => {
+    await fill(member);
+    allow(48 << 20);
+    await assert.rejects(snapshot(member), /cannot start a thread/);
+    await assert.rejects(defragment(member), /cannot start a thread/);
+  });
+
+  await t.test("allows a job for which 160 MiB are left", async () => {
+    allow(160 << 20);
+    await snapshot(member);
+  });
+
+  await t.test("that leaves no room for later threads is named before anything is written", (t) =>
+    assertExplained(t, () => ["prlimit", `--data=${startBytes + (100 << 20)}`], "LimitDATA"),
+  );
+});
+
+test("a member warns of a CPU limit below the minimum", { skip: !canMockLimits() }, async (t) => {
+  for (const cores of [0.1, 0.25]) {
+    const { member } = await launch(t, () => ({ command: withMockLimits({ cores }, ourCommand()) }));
+    await member.ready();
+    assert.equal(member.log.join().includes("the CPU limit is too low"), cores === 0.1);
+  }
+});
+
+test("the page size of the host does not change the size of the database", async (t) => {
+  const { member } = await launch(t, (dir) => {
+    execFileSync("cc", [
+      "-shared",
+      "-fPIC",
+      "-o",
+      join(dir, "pages.so"),
+      join(packageRoot, "test/support/large-pages.c"),
+    ]);
+    return { command: ["env", `LD_PRELOAD=${join(dir, "pages.so")}`, ...ourCommand()] };
+  });
+  await member.ready();
+  await defragment(member);
+  const pageSizeAt = 48;
+  assert.equal(readFileSync(join(member.options.dataDir, "member/snap/db")).readUInt32LE(pageSizeAt), 4096);
 });
 
 test("without address space for a second database, a member names the setting and writes nothing", (t) =>

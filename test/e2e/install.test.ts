@@ -20,6 +20,7 @@ import {
   patience,
   temporaryDir,
   type TemporaryDir,
+  skipUnlessLong,
 } from "../support/index.js";
 import { RunningConsole, startCluster } from "./console/harness.js";
 
@@ -107,7 +108,7 @@ test("the `npm pack` tarball installs without Rust, and its etcd and console wor
 });
 
 test("on another platform the addon is built from source, and missing build tools are named", within, async (t) => {
-  if (process.env["LONG"] !== "1") return t.skip("needs LONG=1");
+  if (skipUnlessLong) return t.skip(skipUnlessLong);
   const foreign = await foreignTarball();
   // Simulate a machine with only Node.js: cargo is neither on the PATH nor in rustup's location.
   const bin = join(dir.path, "bin");
@@ -150,7 +151,7 @@ const repository = async (): Promise<string | null> => {
 };
 
 test("a git URL is built during install, and its etcd command works", within, async (t) => {
-  if (process.env["LONG"] !== "1") return t.skip("needs LONG=1");
+  if (skipUnlessLong) return t.skip(skipUnlessLong);
   const source = await repository();
   if (source === null) return t.skip("skipped: this tree is not a git clone");
   // Stub out cargo. The previous test has built the addon from the same sources, and cargo would rebuild it in a new

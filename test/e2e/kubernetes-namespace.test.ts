@@ -132,7 +132,7 @@ test("a deleted namespace returns from old revisions, a snapshot and a backup", 
   const [plainBefore, allBefore] = [await kubernetes.identities(plain), await kubernetes.identities(all)];
   const revert = `revert ${prefix} --namespace=shop`;
   const check = (heading: string): Promise<void> =>
-    checkTranscripts(harness, ["revert-namespace.md", heading], {
+    checkTranscripts(harness, ["revert.md", heading], {
       adapt: (command) => command.replace("revert", `revert ${prefix}`).replace("/mnt/backup/etcd", "backup"),
       normalize: (output) =>
         output.replaceAll(/(?<=revision[ =])\d+|\d{4}-\S+Z|(?<=(?:ReplicaSet|Pod) +web-)\S+/g, "…"),

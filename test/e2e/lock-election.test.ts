@@ -19,10 +19,13 @@ import {
   HttpClient,
   type JsonObject,
   LineStream,
+  Member,
   metricBecomes,
+  optionsWithFixedIds,
   ourCommand,
   readMetric,
   rpcTypes,
+  temporaryDir,
   until,
 } from "../support/index.js";
 import { startPair, type PairMember } from "./pair.js";
@@ -340,6 +343,47 @@ for (const [i, transport] of [grpc, gateway].entries())
     for (let ms = 300; (await revision()) === before; ms *= 3) await run.lock(name, lease + 1, `${ms}m`).response;
     await run.waitForContenders(name, 1);
   });
+
+test("a canceled waiter leaves no key, even if its token is no longer valid", async (t) => {
+  const dir = await temporaryDir();
+  const member = await Member.start(await optionsWithFixedIds(ourCommand(), dir.path, ["--bcrypt-cost=4"]));
+  t.after(() => member.kill().then(dir.remove));
+  const post = async (
+    path: string,
+    body: object,
+    token = "",
+    signal: AbortSignal | null = null,
+  ): Promise<JsonObject> => {
+    const request = {
+      method: "POST",
+      body: JSON.stringify(body),
+      headers: token ? { authorization: token } : {},
+      signal,
+    };
+    const response = await fetch(`http://127.0.0.1:${member.port}/v3/${path}`, request);
+    assert.equal(response.status, 200, path);
+    return (await response.json()) as JsonObject;
+  };
+  for (const name of ["root", "job"]) {
+    await post("auth/user/add", { name, password: "secret" });
+    await post("auth/user/grant", { user: name, role: "root" });
+  }
+  await post("kv/put", { key: base64("job/holder") });
+  await post("auth/enable", {});
+  const logIn = async (name: string): Promise<string> =>
+    (await post("auth/authenticate", { name, password: "secret" }))["token"] as string;
+  const caller = new AbortController();
+  const waiting = assert.rejects(
+    post("lock/lock", { name: base64("job"), lease: "0" }, await logIn("job"), caller.signal),
+  );
+  await metricBecomes(member.port, "etcd_debugging_mvcc_watcher_total", 1);
+  await post("auth/user/changepw", { name: "job", password: "other" }, await logIn("root"));
+  caller.abort();
+  await waiting;
+  const root = await logIn("root");
+  const queue = { key: base64("job/"), range_end: base64("job0") };
+  await until(async () => (await post("kv/range", queue, root))["count"] === "1", "the deletion of the key");
+});
 
 test("rejects malformed messages with etcd's error text", { skip }, async () => {
   const bodies = [Buffer.from([0x0a, 0x05]), Buffer.from([0x07])];

@@ -20,6 +20,8 @@ export const legacyMetrics: readonly string[] = [
 
 /** Metrics of etcd-ts extensions that are exported with the default options. */
 export const extensionMetrics: readonly string[] = [
+  "etcd_key_index_bytes",
+  "etcd_key_index_full",
   "etcd_divergence_detected",
   "etcd_divergence_history_info",
   "etcd_divergence_peer_info",
@@ -34,7 +36,11 @@ export const extensionMetrics: readonly string[] = [
   "etcd_disk_space_scarce",
   "etcd_network_peer_offline",
   "etcd_ts_build_info",
+  "etcd_ts_cpu_cores",
+  "etcd_ts_memory_bytes",
+  "etcd_ts_memory_max_bytes",
   "etcd_ts_raft_settings_info",
+  "etcd_ts_thread_cpu_seconds_total",
   "etcd_ts_shared_lock_seconds_total",
 ];
 

@@ -19,11 +19,12 @@ import {
   readMetric,
   temporaryDir,
   until,
+  skipUnlessLong,
 } from "../support/index.js";
 
 const cache = await etcdBinaries();
 const skip = cache.kind === "skipped" && cache.reason;
-const skipLong = skip || (process.env["LONG"] !== "1" && "needs LONG=1");
+const skipLong = skip || skipUnlessLong;
 const etcd = cache.kind === "ready" ? [cache.binaries.etcd] : [];
 
 /** The spellings of each extreme. A flag gets the first that it can parse, or else the last. */

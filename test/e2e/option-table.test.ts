@@ -188,6 +188,7 @@ const rows: Readonly<Record<OptionName, Row>> = {
   "divergence-check": ["has no such option", "test/e2e/cluster/divergence.test.ts", "--divergence-check"],
   "load-accounting": ["has no such option", "test/e2e/tools/load.test.ts", "--load-accounting"],
   "contain-growth": ["has no such option", "test/e2e/containment.test.ts", "--contain-growth"],
+  "metrics-key-names": ["has no such option", "test/e2e/containment.test.ts", "--metrics-key-names"],
   "auto-withdraw": ["has no such option", "src/server/withdrawal/withdrawal.test.ts", "--auto-withdraw"],
   "withdraw-when-isolated": [
     "has no such option",

@@ -40,6 +40,7 @@ const extensionFlags: readonly string[] = [
   "auto-withdraw",
   "load-accounting",
   "contain-growth",
+  "metrics-key-names",
   "withdraw-when-isolated",
   "leader-priority",
   "serve-as-learner",
@@ -67,11 +68,12 @@ const onlyInHelp = ["discovery", "discovery-proxy"];
 /** Defaults that etcd's help displays differently, by flag: what etcd displays, and why ours differs. */
 const helpDefaultExceptions: Readonly<Partial<Record<OptionName, readonly [shown: string | undefined, why: string]>>> =
   {
+    cors: ["*", "no web page may call the API unless the flag is given"],
     "data-dir": ["${name}.etcd", "derived from --name when empty, as the help text says"],
     "initial-cluster": ["default=http://localhost:2380", "derived from --name and the peer URLs when empty"],
     "max-concurrent-streams": ["math.MaxUint32", "the same number"],
     "backend-batch-interval": ["", "0 means the default in both"],
-    "compaction-batch-limit": ["1000", "0 means this value in both"],
+    "compaction-batch-limit": ["1000", "0 lets the latency of requests set the pace"],
     "watch-progress-notify-interval": ["10m", "0 means this value in both"],
     "log-rotation-config-json": [
       '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
@@ -134,7 +136,8 @@ test("etcd accepts each of our shared flags with our default", { skip }, async (
   const shared = Object.entries(options).filter(([name]) => !extensionFlags.includes(name));
   const flags = shared.map(([name, option]) => {
     const print = option.print as (value: unknown) => string;
-    return `--${name}=${print(option.default)}`;
+    // etcd cannot express our default, which allows no origin.
+    return name === "cors" ? "--cors=*" : `--${name}=${print(option.default)}`;
   });
   // With --version, etcd parses the flags, prints the version and exits without starting anything.
   const { code, stdout, stderr } = await runProgram(etcd, [...flags, "--version"]);
@@ -166,6 +169,7 @@ const environmentFields = [
   "listen-client-urls",
 ];
 const loggedDifferently: Readonly<Record<string, string>> = {
+  cors: "etcd allows every origin by default",
   "quota-backend-bytes": "etcd logs the default that 0 selects",
   "auto-compaction-retention": "etcd logs it as a duration",
   "discovery-endpoints": "etcd logs an empty list as an empty string",

@@ -14,7 +14,7 @@ export const runOwnEtcdctl = (args: readonly string[], stdin: string | Uint8Arra
   });
 
 const extensionName =
-  "export|import|edit|diff|revert|top|du|doctor|console|quota|rate|drain|undrain|replace|--promote|--tree|--fail-if-stale";
+  "export|import|edit|diff|revert|top|du|doctor|console|quota|rate|drain|undrain|replace|--promote|--tree|--prune|--fail-if-stale";
 
 /** Removes etcdctl's extensions from suggestions and completions. */
 export const withoutExtensions = (text: string): string =>

@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { connect } from "../../src/client/library/index.js";
 import { execute } from "../../src/tools/cli/index.js";
 import { CertificateAuthority } from "../../src/platform/tls/authority.test-support.js";
 import {
@@ -49,6 +50,13 @@ const commandLines = [
   "grpc-proxy start --listen-addr=127.0.0.1:0 --cacert=/nowhere",
   "grpc-proxy start --listen-addr=127.0.0.1:0 --cert=/nowhere --key=/nowhere",
 ];
+
+test("the proxy refuses to start with a CRL that it would not check", async () => {
+  const args = ["grpc-proxy", "start", "--listen-addr=127.0.0.1:0", "--client-crl-file=revoked.crl"];
+  const { code, stderr } = await runInProcess("", () => execute(ownProxies(args), args, {}));
+  assert.notEqual(code, 0);
+  assert.match(stderr, /--client-crl-file has no effect without --trusted-ca-file/);
+});
 
 test("usage and errors match etcd's", { skip }, async () => {
   if (cache.kind === "skipped") return;
@@ -195,12 +203,41 @@ describe("in front of a cluster", { skip }, () => {
     const port = await proxyTo(program!, pair.ours);
     const get = (): Promise<string> => etcdctl(port, "get", "kept", "--consistency=s");
     assert.equal(await etcdctl(port, "put", "kept", "1"), "OK\n");
-    assert.deepEqual([await get(), await get()], ["kept\n1\n", "kept\n1\n"]);
-    const metrics = await http(port, "/proxy/metrics");
-    assert.match(metrics, /^etcd_grpc_proxy_cache_hits_total 1$/m);
+    let metrics = "";
+    await until(async () => {
+      assert.deepEqual([await get(), await get()], ["kept\n1\n", "kept\n1\n"]);
+      metrics = await http(port, "/proxy/metrics");
+      return /^etcd_grpc_proxy_cache_hits_total [1-9]/m.test(metrics);
+    }, "a cache hit");
     assert.match(metrics, /^grpc_server_handled_total\{grpc_code="OK",grpc_method="Put",.*\} 1$/m);
     assert.equal(await etcdctl(port, "put", "kept", "2"), "OK\n");
     assert.equal(await get(), "kept\n2\n");
+    assert.equal(await etcdctl(pair.ours.member.port, "put", "kept", "3"), "OK\n");
+    await until(async () => (await get()) === "kept\n3\n", "the response expires");
+  });
+
+  test("does not serve a deleted user from its cache", async (t) => {
+    const own = await startMember("ours", ourCommand(), join(dir.path, "deleted-user"), ["--bcrypt-cost=4"]);
+    t.after(() => own.member.kill());
+    const asRoot = (line: string): Promise<string> => etcdctl(own.member.port, "--user=root:r", ...line.split(" "));
+    for (const line of [
+      "put a 1",
+      "user add root:r",
+      "user add bob:b",
+      "user grant-role root root",
+      "user grant-role bob root",
+      "auth enable",
+    ])
+      await asRoot(line);
+    const client = await connect({
+      endpoints: `127.0.0.1:${await proxyTo(program!, own)}`,
+      user: { name: "bob", password: "b" },
+    });
+    t.after(() => client.close());
+    const get = (): Promise<unknown> => client.get("a", { serializable: true });
+    assert.ok(await get());
+    await asRoot("user delete bob");
+    await assert.rejects(get());
   });
 
   test("a write revokes leased keys, also when it goes through etcd's proxy", async () => {

@@ -11,14 +11,12 @@ import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { encodePutRequest, encodeRangeRequest, encodeTxnRequest } from "../../src/proto/index.js";
 import {
-  anonymousMemoryBytes,
   base64,
   callAt,
   canMockLimits,
-  Cluster,
+  type Cluster,
   GrpcClient,
   Member,
-  MemoryCgroup,
   optionsWithFixedIds,
   ourBinaries,
   ourCommand,
@@ -28,42 +26,14 @@ import {
   until,
   withMockLimits,
   type GrpcReply,
+  skipUnlessLong,
 } from "../support/index.js";
+import { assertWithinLimit, limitedCluster } from "./limited-cluster.js";
 
 const mib = 2 ** 20;
-const limitBytes = 256 * mib;
 const skip = !canMockLimits() && "needs mount namespaces";
-const skipLong = skip || (process.env["LONG"] !== "1" && "needs LONG=1");
+const skipLong = skip || skipUnlessLong;
 const resourceExhausted = 8;
-/** With these, a request waits for 25 s before it times out, and a slow member causes no election. */
-const patientFlags = ["--election-timeout=10000", "--quota-backend-bytes=8000000000"];
-
-/** Starts a cluster whose members each have the limit. `peakBytes` returns the most that any of them has used. */
-async function limitedCluster(t: TestContext, size: number): Promise<{ cluster: Cluster; peakBytes: () => number }> {
-  const groups = Array.from({ length: size }, () => MemoryCgroup.create(limitBytes));
-  t.diagnostic(groups.includes(null) ? "the limit is mocked" : "the kernel enforces the limit");
-  const commands = groups.map(
-    (group) => group?.wrap(ourCommand()) ?? withMockLimits({ memoryBytes: limitBytes }, ourCommand()),
-  );
-  const starting = Cluster.start(commands, patientFlags);
-  t.after(async () => {
-    await starting.then((cluster) => cluster.stop()).catch(() => {});
-    for (const group of groups) group?.remove();
-  });
-  const cluster = await starting;
-  let peak = 0;
-  const sampler = setInterval(() => {
-    try {
-      for (const { member } of cluster.members)
-        if (member !== null) peak = Math.max(peak, anonymousMemoryBytes(member.pid));
-    } catch {
-      // The member has exited.
-      peak = Infinity;
-    }
-  }, 10);
-  cluster.onStop(() => clearInterval(sampler));
-  return { cluster, peakBytes: () => peak };
-}
 
 interface Load {
   readonly connections: number;
@@ -104,11 +74,6 @@ async function callOnce(port: number, method: string, request: Uint8Array): Prom
 async function etcdctl(port: number, ...args: string[]): Promise<void> {
   const flags = [`--endpoints=127.0.0.1:${port}`, "--command-timeout=10m", "--dial-timeout=1m"];
   await promisify(execFile)(ourBinaries.etcdctl, [...flags, ...args]);
-}
-
-function assertWithinLimit(t: TestContext, peakBytes: number): void {
-  t.diagnostic(`peak: ${Math.round(peakBytes / mib)} MiB`);
-  assert.ok(peakBytes < 0.9 * limitBytes, `a member has used ${peakBytes / mib} MiB, or has exited`);
 }
 
 test("a member with 256 MiB survives saturating puts, lists, a snapshot and a defragmentation", { skip }, async (t) => {
@@ -199,6 +164,7 @@ test(
     assert.equal(reply.status, resourceExhausted);
     assert.match(reply.message, /database space exceeded: the key index is too large/);
     assert.ok(keys > 25_000, `only ${keys} keys fit`);
+    assert.deepEqual((await member.status())["errors"], [reply.message]);
 
     const stopping = member.member!;
     member.member = null;

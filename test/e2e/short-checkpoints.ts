@@ -23,7 +23,7 @@ const api = startApi(config, { logger, commandLine: [], fatal, tls: null });
 const server = await startServer({
   config,
   network: new NoNetwork(logger),
-  methods: api.methodPaths,
+  methods: api.applyMethods,
   logger,
   dataDirHeld: () => api.dataDirHeld(),
   fatal,

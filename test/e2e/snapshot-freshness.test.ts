@@ -1,6 +1,6 @@
 /** Tests snapshots of members that lag behind, are stalled or have no quorum. */
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, symlinkSync, cpSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, symlinkSync, cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import type { TestContext } from "node:test";
@@ -14,8 +14,8 @@ const fileOf = ({ dataDir }: ClusterMember): string => `${dataDir}.db`;
 const save = (program: string, from: ClusterMember, ...flags: readonly string[]): Promise<ProgramResult> =>
   runProgram(program, [`--endpoints=127.0.0.1:${from.clientPort}`, "snapshot", "save", fileOf(from), ...flags]);
 
-async function savedRevision(from: ClusterMember): Promise<number> {
-  const { stdout } = await succeed(etcdutl, "snapshot", "status", fileOf(from), "-w", "json");
+async function savedRevision(from: ClusterMember, suffix = ""): Promise<number> {
+  const { stdout } = await succeed(etcdutl, "snapshot", "status", fileOf(from) + suffix, "-w", "json");
   return (JSON.parse(stdout) as { revision: number }).revision;
 }
 
@@ -30,26 +30,40 @@ async function withoutQuorum(t: TestContext, server: readonly string[]): Promise
   return survivor;
 }
 
-async function assertWarnsOrFails(survivor: ClusterMember): Promise<void> {
+async function assertFailsWithData(survivor: ClusterMember): Promise<void> {
+  writeFileSync(fileOf(survivor), "yesterday's");
   assert.match((await save(etcdctl, survivor, "--fail-if-stale")).stderr, /Error: the snapshot may be stale/);
-  assert.equal(existsSync(fileOf(survivor)), false);
+  assert.equal(existsSync(`${fileOf(survivor)}.stale`), false);
   const { code, stderr } = await save(etcdctl, survivor);
-  assert.match(stderr, /Warning: the snapshot may be stale/);
-  assert.deepEqual([code, await savedRevision(survivor)], [0, 4]);
+  assert.match(stderr, /Error: the snapshot may be stale.* saved at \S+\.db\.stale /);
+  assert.deepEqual([code, await savedRevision(survivor, ".stale")], [5, 4]);
+  assert.equal(readFileSync(fileOf(survivor), "utf8"), "yesterday's");
 }
 
-test("without a quorum, a snapshot is saved with a warning, or rejected on request", async (t) => {
+test("without a quorum, a save fails and keeps the existing file, but the data is available", async (t) => {
   const survivor = await withoutQuorum(t, ours);
   const client = await connect({ endpoints: [`127.0.0.1:${survivor.clientPort}`] });
   t.after(() => client.close());
   await Promise.all([
-    assertWarnsOrFails(survivor),
-    assert.rejects(buffer(client.maintenance.snapshot({ failIfStale: true })), /may be stale/),
+    assertFailsWithData(survivor),
+    assert.rejects(buffer(client.maintenance.snapshot()), /may be stale/),
+    assert.doesNotReject(buffer(client.maintenance.snapshot({ failIfStale: false }))),
   ]);
 });
 
 etcdTest("etcdctl also detects an etcd member without a quorum", async (t, { etcd }) => {
-  await assertWarnsOrFails(await withoutQuorum(t, [etcd]));
+  await assertFailsWithData(await withoutQuorum(t, [etcd]));
+});
+
+etcdTest("a snapshot of an etcd learner, which rejects the check, is saved with a warning", async (t, { etcd }) => {
+  const cluster = await Cluster.start([[etcd]]);
+  t.after(() => cluster.stop());
+  await putKeys(cluster.members[0]!.member!, "key", 3);
+  const learner = await cluster.addLearner([etcd]);
+  assert.equal((await save(etcdctl, learner, "--fail-if-stale")).code, 5);
+  const { code, stderr } = await save(etcdctl, learner);
+  assert.match(stderr, /Warning: cannot check/);
+  assert.deepEqual([code, await savedRevision(learner)], [0, 4]);
 });
 
 etcdTest("etcd's etcdctl gets a snapshot without a quorum, and the member logs a warning", async (t, real) => {
@@ -106,6 +120,6 @@ test("a member that has withdrawn because its disk hangs sends its last committe
   // The learner's memory for changes is a small part of its volume.
   for (let i = 0; i < 16; i++) await cluster.members[0]!.call("KV/Put", { key: base64("key"), value });
   await learner.member!.waitForLog("withdrew from service");
-  assert.match((await save(etcdctl, learner)).stderr, /Warning: the snapshot may be stale/);
-  assert.equal(await savedRevision(learner), 4);
+  assert.match((await save(etcdctl, learner)).stderr, /Error: the snapshot may be stale/);
+  assert.equal(await savedRevision(learner, ".stale"), 4);
 });

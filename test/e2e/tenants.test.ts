@@ -45,7 +45,7 @@ test("a quota and a rate set through one member are enforced on all, also after 
     assert.equal(await ctl(member, "quota", "list"), '"a/", 3 of 3 keys, 9 bytes\n');
     assert.equal(await ctl(member, "rate", "list"), 'prefix, "slow/", 1 per second\n');
   }
-  const delayed = 'etcd_rate_limited_requests_total\\{limit="prefix slow/",outcome="delayed"\\}';
+  const delayed = 'etcd_rate_limited_requests_total\\{limit="prefix",outcome="delayed"\\}';
   await until(async () => {
     await Promise.allSettled([1, 2, 3].map(() => put(second, "slow/k")));
     return (await readMetric(second.clientPort, delayed)) > 0;

@@ -1,6 +1,7 @@
 /** Tests members that GOMAXPROCS sizes for more cores than the machine may have. */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { test, type TestContext } from "node:test";
 import {
   base64,
@@ -49,6 +50,21 @@ function edgeTimes({ pid }: Member): string[] {
 
 test("a member for two cores has one edge thread", async (t) => {
   assert.equal(edgeTimes(await start(t, { GOMAXPROCS: "2" })).length, 1);
+});
+
+test("a member reports the CPU time of each thread that handles writes, its cores and its memory", async (t) => {
+  const member = await start(t, { GOMAXPROCS: "4" });
+  const text = await (await fetch(`http://127.0.0.1:${member.port}/metrics`)).text();
+  const threads = Array.from(
+    text.matchAll(/^etcd_ts_thread_cpu_seconds_total.*thread="(\w+)".* [\d.]+$/gm),
+    ([, name]) => name,
+  );
+  assert.deepEqual([...new Set(threads)].sort(), ["apply", "edge", "main", "wal"]);
+  assert.equal(threads.filter((name) => name === "edge").length, edgeTimes(member).length);
+  const read = (name: string): Promise<number> => readMetric(member.port, name);
+  const [used, resident] = [await read("etcd_ts_memory_bytes"), await read("process_resident_memory_bytes")];
+  assert.ok(used > 0 && used < resident && used < (await read("etcd_ts_memory_max_bytes")));
+  assert.ok((await read("etcd_ts_cpu_cores")) <= availableParallelism());
 });
 
 test("a member for many cores spreads even short connections over all its edge threads", async (t) => {

@@ -90,4 +90,15 @@ testWithBoth("a cluster with mutual TLS replicates, grows, and rejects untrusted
   await until(async () => (await getVersion(pair(late))) === "", "the new CRL is used");
   await writeFile(authority.certFile, `${authority.certificate}\n${second.certificate}`);
   await until(async () => (await getVersion(pair(stranger))) !== "", "the new CA is trusted");
+
+  // The etcd member closes no connection, so it could still send on those that this member dialed.
+  const etcdId = BigInt(await cluster.members[1]!.id()).toString(16);
+  const logged = ours.member!.log.length;
+  await writeFile(crlFile, authority.revoke(own));
+  const hasLost = (kind: string): boolean =>
+    ours
+      .member!.log.slice(logged)
+      .some((line) => ["lost TCP streaming connection", kind, etcdId].every((text) => line.includes(text)));
+  await until(() => hasLost("stream-reader-type"), "the dialed connection is closed");
+  await until(() => hasLost("stream-writer-type"), "the accepted connection is closed");
 });

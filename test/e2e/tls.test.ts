@@ -1,13 +1,14 @@
 /** Tests TLS on the client listeners: an unmodified etcdctl, HTTP, and rejected clients. All cases share one server. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { connect as connectHttp2, type ClientHttp2Session, type OutgoingHttpHeaders } from "node:http2";
 import { request } from "node:https";
 import { connect as connectPlainly } from "node:net";
 import { join } from "node:path";
 import { after, before, describe } from "node:test";
-import { connect, type ConnectionOptions } from "node:tls";
+import { connect, type ConnectionOptions, type TLSSocket } from "node:tls";
 import { CertificateAuthority, type KeyPair } from "../../src/platform/tls/authority.test-support.js";
 import {
   base64,
@@ -349,6 +350,41 @@ describe("client TLS", () => {
     assert.equal((await ctl(...asRoot, "auth", "disable")).code, 0);
   });
 
+  test("closes the connections of a certificate that is revoked later, and no others", async (t) => {
+    const leaver = authority.issue("leaver");
+    const open = async (pair: KeyPair, options: ConnectionOptions): Promise<TLSSocket> => {
+      const socket = connect(tlsOptions(pair, options)).on("error", () => {});
+      t.after(() => socket.destroy());
+      await once(socket, "secureConnect");
+      return socket;
+    };
+    const getHealth = async (socket: TLSSocket): Promise<void> => {
+      socket.write("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
+      assert.match(String(await once(socket, "data")), /^HTTP\/1\.1 200/);
+    };
+    const [kept, ...sockets] = [
+      await open(client, {}),
+      await open(leaver, {}),
+      await open(leaver, { port: metricsPort }),
+    ];
+    for (const socket of [kept, ...sockets]) await getHealth(socket);
+    const session = connectHttp2(`https://127.0.0.1:${port}`, tlsOptions(leaver)).on("error", () => {});
+    t.after(() => session.destroy());
+    const watch = session.request({
+      ":method": "POST",
+      ":path": "/etcdserverpb.Watch/Watch",
+      "content-type": "application/grpc",
+    });
+    watch
+      .on("error", () => {})
+      .write(frame(encodeMessage("etcdserverpb.WatchRequest", { create_request: { key: base64("secret") } })));
+    await once(watch, "data");
+
+    await writeFile(crlFile, authority.revoke(revoked, leaver));
+    await until(() => session.destroyed && sockets.every((socket) => socket.destroyed), "the connections are closed");
+    await getHealth(kept);
+  });
+
   test("reloads certificates, CRLs and CAs without a restart", async () => {
     const serialOf = (): Promise<string> =>
       new Promise((resolve, reject) => {
@@ -362,9 +398,8 @@ describe("client TLS", () => {
     // During a rotation the certificate and key files can briefly mismatch. A mismatched pair must not be used.
     const key = server.key;
     authority.issue("server");
-    await member.waitForLog("reloaded TLS files");
+    await until(async () => (await serialOf()) !== previous, "the new certificate is used");
     const now = await serialOf();
-    assert.notEqual(now, previous);
     await writeFile(server.keyFile, key);
     await member.waitForLog("failed to reload TLS files");
     assert.equal(await serialOf(), now);

@@ -2,6 +2,7 @@
  * Runs one real `RaftNode` on a model of its WAL and apply thread. Writes complete in order. The database is flushed
  * only by a compaction, so a restart applies all later entries again.
  */
+import assert from "node:assert/strict";
 import { EntryBatch, EntryType, silentLogger } from "../../src/platform/base/index.js";
 import { emptyConfState } from "../../src/proto/index.js";
 import { none, type Message, type RaftNode, type RaftPorts } from "../../src/raft/index.js";
@@ -134,6 +135,8 @@ export class Host {
       windowBytesMax: 1 << 20,
       applyingBytesMax: 1 << 20,
       unappliedBytesMax: 1 << 20,
+      catchUpBytesMax: Infinity,
+      catchUpGraceTicks: 0,
       // The search decides when a member times out.
       prng: { below: () => 0, uint32: () => 0 },
       logger: silentLogger,
@@ -167,6 +170,8 @@ export class Host {
         this.#transfers.push({ to, term, index: snapshot.index });
         this.#send({ kind: "snapshot", from: this.#id, to, term, snapshot });
       },
+      readEntries: () => assert.fail("unexpected read"),
+      canKeepEntries: () => false,
       wantsEntriesAhead: () => true,
       readConfirmed: (context, index) =>
         void this.#output.facts.push({ kind: "readConfirmed", label: context[0]!, entries: index - baseIndex }),

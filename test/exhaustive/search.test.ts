@@ -4,11 +4,12 @@ import { raftMutations } from "../simulation/mutations-raft.js";
 import { search } from "./search.js";
 import { startStates } from "./start-states.js";
 import { loadTransparentRaft } from "./transparent-raft.js";
+import { isLongRun } from "../../src/platform/base/test-tier.test-support.js";
 
 const RaftNode = await loadTransparentRaft();
 
 for (const [name, start] of Object.entries(startStates)) {
-  const depth = start.depths[process.env["LONG"] === "1" ? 1 : 0];
+  const depth = start.depths[isLongRun() ? 1 : 0];
   test(`${name}: every sequence of ${depth} steps is safe`, (t) => {
     const { states, counterexample } = search(start, { RaftNode, depth, checksDurability: true });
     t.diagnostic(`${states} states`);

@@ -4,8 +4,9 @@ import { test } from "node:test";
 import { parseEtcdUrl, SeededPrng, tryParse } from "../../src/platform/base/index.js";
 import { chooseSeed } from "../../src/platform/base/seed.test-support.js";
 import { Oracle } from "./oracle.js";
+import { isLongRun } from "../../src/platform/base/test-tier.test-support.js";
 
-const cases = process.env["LONG"] === "1" ? 1_000_000 : 30_000;
+const cases = isLongRun() ? 1_000_000 : 30_000;
 
 /** The alternatives for each part of a URL, in order. Repeated ones are chosen more often. */
 const parts = [

@@ -6,13 +6,13 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { chooseSeed, extendedTest, goProgram, packageRoot, Prng, test } from "../support/index.js";
+import { chooseSeed, extendedTest, goProgram, packageRoot, Prng, test, isLongRun } from "../support/index.js";
 import { directory } from "./certificates/certificate.js";
 import { defaultScenario, filesOf } from "./certificates/scenario.js";
 import { fixedCases, randomCase, type Case } from "./certificates/variations.js";
 import { etcdVerdicts, OurVerdicts, roles, type Verdicts } from "./certificates/verdicts.js";
 
-const randomCases = process.env["LONG"] === "1" ? 20_000 : 1000;
+const randomCases = isLongRun() ? 20_000 : 1000;
 const recordFile = join(directory, "etcd-verdicts.txt");
 
 /**
@@ -88,8 +88,8 @@ test("each variation gets etcd's recorded verdict in all three roles", async () 
   );
 });
 
-test("docs/security.md lists every cause for which we are stricter than etcd", () => {
-  const page = readFileSync(join(packageRoot, "docs", "security.md"), "utf8");
+test("docs/internals/tls-internals.md lists every cause for which we are stricter than etcd", () => {
+  const page = readFileSync(join(packageRoot, "docs", "internals", "tls-internals.md"), "utf8");
   assert.deepEqual(
     stricter.map(([, cause]) => cause).filter((cause) => !page.includes(cause)),
     [],

@@ -1,4 +1,4 @@
-/** `npm run qualify`: runs the stages of stages.ts on the checked-out commit (docs/qualification.md). */
+/** `npm run qualify`: runs the stages of stages.ts on the checked-out commit (docs/internals/qualification.md). */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { ReleaseError, root } from "../../scripts/release/host.js";
@@ -7,6 +7,7 @@ import { withLock } from "../support/etcd-cache.js";
 import { bundledNodeVersion, nodeBinDir } from "../support/node-cache.js";
 import { Qualification } from "./qualification.js";
 import { stages } from "./stages.js";
+import { isLongRun } from "../../src/platform/base/test-tier.test-support.js";
 
 const usage = `npm run qualify -- [--retry=REASON] [STAGE...]
 Runs the stages that these sources have yet to pass.
@@ -25,7 +26,7 @@ async function main(): Promise<void> {
   const { values, positionals } = parse();
   if (values.help === true) return console.log(usage);
   // The table of suites reads it when it is loaded.
-  if (process.env["LONG"] !== "1") throw new ReleaseError("LONG=1 is not set; use npm run qualify");
+  if (!isLongRun()) throw new ReleaseError("LONG=1 is not set; use npm run qualify");
   await nodeBinDir(bundledNodeVersion);
   stopOnSignals();
   const hasPassed = await withLock(join(root, ".build", "qualify.lock"), () =>

@@ -59,7 +59,7 @@ describe("the table", () => {
     const budgets = stages.map(({ minutes }) => minutes);
     assert.ok(Math.max(...budgets) <= 40);
     assert.ok(budgets.reduce((sum, each) => sum + each) <= 300);
-    const rows = readFileSync(join(root, "docs", "qualification.md"), "utf8").match(/^\| `\w+` \| \d+/gm);
+    const rows = readFileSync(join(root, "docs", "internals", "qualification.md"), "utf8").match(/^\| `\w+` \| \d+/gm);
     assert.deepEqual(
       [...rows!],
       stages.map(({ name, minutes }) => `| \`${name}\` | ${minutes}`),

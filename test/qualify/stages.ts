@@ -1,5 +1,5 @@
 /**
- * The stages of the qualification, in the order in which they run. docs/qualification.md describes them. Each gets
+ * The stages of the qualification, in the order in which they run (docs/internals/qualification.md). Each gets
  * LONG=1, its own SEED and, unless it is source-only, the programs of the release. The longest parts come first.
  */
 import { cycleLength, scheduleOf } from "../e2e/comparison/schedule.js";

@@ -25,7 +25,7 @@ export function summaryOf(sources: string, attempts: readonly Attempt[], remaini
 ${remaining.length === 0 ? passedLine(sources) : `These stages have not passed: ${remaining.join(", ")}.`}
 
 The stages ran for ${minutes} minutes on ${hosts}.
-\`docs/qualification.md\` says what each stage tests, and what none does. A command counts as one test.
+\`docs/internals/qualification.md\` says what each stage tests, and what none does. A command counts as one test.
 
 | Stage | Result | Commit | Seed | Tests | Minutes |
 |--|--|--|--|--|--|

@@ -56,6 +56,8 @@ export class Cluster {
       windowBytesMax: Infinity,
       applyingBytesMax: Infinity,
       unappliedBytesMax: Infinity,
+      catchUpBytesMax: Infinity,
+      catchUpGraceTicks: 3 * T,
       prng: this.prng,
       logger: silentLogger,
       ...overrides,

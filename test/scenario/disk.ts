@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { EntryBatch } from "../../src/platform/base/index.js";
 import type { HardState } from "../../src/proto/index.js";
-import { none, type RecoveredState, type Snapshot } from "../../src/raft/index.js";
+import { none, type EntriesRead, type RecoveredState, type Snapshot } from "../../src/raft/index.js";
 import type { DurableLog } from "../simulation/message-durability.js";
 import { split } from "./messages.js";
 
@@ -19,6 +19,8 @@ export class Disk implements DurableLog {
   state: Snapshot;
   #prev = { index: 0, term: 0 };
   #entries: EntryBatch[] = [];
+  /** The entries up to `#prev` that the WAL still keeps. */
+  #kept: EntryBatch[] = [];
   readonly #held = new Set<string>();
 
   constructor(state: Snapshot) {
@@ -55,10 +57,17 @@ export class Disk implements DurableLog {
     assert.ok(hardState.commit <= this.lastIndex, "the commit index in the WAL is beyond its entries");
   }
 
-  /** Drops the entries that the saved state covers. */
-  compact(): void {
-    this.#entries.splice(0, this.state.index - this.#prev.index);
+  /** Drops the entries that the saved state covers. Those after `releasedIndex` can still be read. */
+  compact(releasedIndex: number): void {
+    this.#kept.push(...this.#entries.splice(0, this.state.index - this.#prev.index));
+    this.#kept = this.#kept.filter(({ firstIndex }) => firstIndex > releasedIndex);
     this.#prev = this.state;
+  }
+
+  /** Returns up to three of the entries. */
+  read({ firstIndex, lastIndex }: EntriesRead): EntryBatch[] {
+    const last = Math.min(lastIndex, firstIndex + 2);
+    return this.#kept.filter((entry) => entry.firstIndex >= firstIndex && entry.firstIndex <= last);
   }
 
   recover(): RecoveredState {

@@ -333,6 +333,8 @@ function recover(state: Partial<RecoveredState>): RaftNode {
     windowBytesMax: 1,
     applyingBytesMax: 1,
     unappliedBytesMax: 1,
+    catchUpBytesMax: Infinity,
+    catchUpGraceTicks: 0,
   };
   const settings = {
     ...limits,

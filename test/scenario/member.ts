@@ -5,6 +5,7 @@ import type { HardState } from "../../src/proto/index.js";
 import {
   RaftNode,
   type Acknowledgment,
+  type EntriesRead,
   type MemberProgress,
   type Message,
   type Outcome,
@@ -29,6 +30,8 @@ export class Member implements RaftPorts {
   readonly transfers = new Set<Message>();
   /** WAL writes in flight, each with the acknowledgments that the host has agreed to send after it. */
   readonly writes: (Write & { readonly acknowledgments: Acknowledgment[] })[] = [];
+  /** Reads from the WAL that are in flight. */
+  readonly walReads: EntriesRead[] = [];
   /** Entries and snapshots that wait for the state machine. */
   readonly applying: (EntryBatch | Snapshot)[] = [];
   /** The data of the normal entries that were applied. */
@@ -37,9 +40,11 @@ export class Member implements RaftPorts {
   readonly reads = new Map<string, number>();
   snapshotsInstalled = 0;
 
-  /** While one of these is set, `work` completes no write, or applies nothing. */
+  /** While one of these is set, `work` completes no write, applies nothing, or completes no read. */
   isWalStalled = false;
   isApplyStalled = false;
+  isReadStalled = false;
+  hasDiskSpace = true;
   /** Whether the host wants to receive and apply entries ahead of the WAL. */
   isAheadOfWal = false;
   /** Whether the host accepts Raft's offers to send an acknowledgment. */
@@ -96,6 +101,14 @@ export class Member implements RaftPorts {
     this.send(m);
   }
 
+  readEntries(read: EntriesRead): void {
+    this.walReads.push(read);
+  }
+
+  canKeepEntries(): boolean {
+    return this.hasDiskSpace;
+  }
+
   wantsEntriesAhead(): boolean {
     return this.isAheadOfWal;
   }
@@ -149,6 +162,11 @@ export class Member implements RaftPorts {
     this.#safety.checkState(this);
   }
 
+  completeRead(): void {
+    const read = this.walReads.shift()!;
+    this.node.entriesRead(read, this.disk.read(read));
+  }
+
   applyNext(): void {
     const next = this.applying.shift()!;
     if (next instanceof EntryBatch) this.#applyEntry(next);
@@ -180,6 +198,7 @@ export class Member implements RaftPorts {
       this.flush();
       if (!this.isWalStalled && this.writes.length > 0) this.completeWrite();
       else if (!this.isApplyStalled && this.applying.length > 0) this.applyNext();
+      else if (!this.isReadStalled && this.walReads.length > 0) this.completeRead();
       else return;
     }
   }
@@ -210,14 +229,15 @@ export class Member implements RaftPorts {
   /** Saves the state machine, and drops the entries that it covers. */
   compact(): void {
     this.save();
-    this.node.compact(this.disk.state.index);
-    this.disk.compact();
+    const { index } = this.disk.state;
+    this.node.compact(index, Math.min(index, this.node.neededIndex));
+    this.disk.compact(this.node.compactedIndex);
   }
 
   /** Loses the writes in flight, and everything that was applied since the last `save`. */
   crash(): void {
     this.isUp = false;
-    this.writes.length = this.applying.length = 0;
+    this.writes.length = this.applying.length = this.walReads.length = 0;
     this.transfers.clear();
     this.#states = [this.disk.state];
   }

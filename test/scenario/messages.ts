@@ -15,7 +15,7 @@ const defaults: { readonly [K in Kind]: Omit<MessageOf<K>, "kind" | "from" | "to
   rejection: { prevIndex: 0, hintIndex: 0, hintTerm: 0 },
   snapshot: { snapshot: { index: 1, term: 1, confState: { ...emptyConfState, voters: [1n, 2n, 3n] }, data: noBytes } },
   heartbeat: { commit: 0, context: null, replicatedIndex: 0 },
-  heartbeatResponse: { context: null, receivedIndex: 0, receivedTerm: 0, hasGap: false },
+  heartbeatResponse: { context: null, receivedIndex: 0, receivedTerm: 0, hasGap: false, isBacklogged: false },
   voteRequest: { isPreVote: false, isTransfer: false, lastIndex: 0, lastTerm: 0 },
   voteResponse: { isPreVote: false, isGranted: true },
   timeoutNow: {},

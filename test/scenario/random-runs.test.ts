@@ -24,6 +24,7 @@ const reached = {
   terms: 0,
   reads: 0,
   snapshots: 0,
+  walReads: 0,
   transfers: 0,
   duplicates: 0,
   lostWrites: 0,
@@ -66,6 +67,7 @@ class Run {
       windowBytesMax: 200,
       applyingBytesMax: 100,
       unappliedBytesMax: 2000,
+      catchUpBytesMax: 10,
     });
     if (this.#changesMembers) for (const id of ids.slice(3)) this.cluster.start(id);
     for (const member of this.cluster.members) member.sendsAcknowledgments = this.#oneIn(2);
@@ -77,6 +79,7 @@ class Run {
       [upTo(3), (member) => this.#rareEvent(member)],
       [2 + upTo(10), (member) => member.flush()],
       [upTo(10), (member) => member.writes.length > 0 && member.completeWrite()],
+      [2, (member) => this.#completeRead(member)],
       [upTo(8), (member) => this.#apply(member)],
       [8 + upTo(16), () => this.#transmit()],
     ];
@@ -116,6 +119,15 @@ class Run {
   #apply(member: Member): void {
     for (let count = 1 + this.cluster.prng.below(8); count > 0 && member.applying.length > 0; count--)
       member.applyNext();
+  }
+
+  #completeRead(member: Member): void {
+    // A follower that is catching up then needs entries that only the WAL has.
+    if (member.node.neededIndex !== Infinity) member.compact();
+    if (member.walReads.length === 0) return;
+    reached.walReads += 1;
+    if (this.#oneIn(20)) member.node.entriesRead(member.walReads.shift()!, []);
+    else member.completeRead();
   }
 
   #request(member: Member): void {

@@ -18,6 +18,10 @@ export class SimulatedApplyWorker implements ApplyWorker {
   readonly toMain: SimulatedMailbox;
   /** Index of the last configuration change of which the main thread has been told. */
   confChangedIndex = 0;
+  /** While a turn sends its batch of responses, the index at which it began. It may have written them at any later one. */
+  turnIndex: number | null = null;
+  /** When entries were last applied, and the index before the first of them. */
+  #applying = { atMs: -1, afterIndex: 0 };
   readonly #process: MemberProcess;
   readonly #leaseEventOrder: LeaseEventOrder;
   /** Null before the thread has started, and after it has stopped. */
@@ -59,7 +63,9 @@ export class SimulatedApplyWorker implements ApplyWorker {
       },
       reply: (bytes, length) => {
         this.#leaseEventOrder.responding();
+        if (this.#applying.atMs === world.timeline.now) this.turnIndex = this.#applying.afterIndex;
         edge.sendReplies(bytes, length);
+        this.turnIndex = null;
       },
       crc32c,
       schedule: (run) => applier.run(world.threadRandom.around(member.applyTurnMs), run),
@@ -72,7 +78,12 @@ export class SimulatedApplyWorker implements ApplyWorker {
       logger: silentLogger,
       openBackend: (events) => this.#openBackend(events),
       checkpointFile: member.checkpointFile,
-      limits: world.scenario.applyLimits,
+      hasSpareCores: world.scenario.fetchMs !== undefined,
+      // Scenarios write too little to reach the usual limit of a turn.
+      limits: {
+        ...world.scenario.applyLimits,
+        watches: { turnBytesMax: 512 << 10, ...world.scenario.applyLimits?.watches },
+      },
     });
     member.storeRead();
     this.#thread.wake();
@@ -85,7 +96,11 @@ export class SimulatedApplyWorker implements ApplyWorker {
     const committer = new BackendCommitter({ member, applier, flusher, events });
     observeInstall(member, backend, applier);
     addRecordChecksums(backend);
+    const { fetchMs } = world.scenario;
+    if (fetchMs !== undefined) backend.completeFetch = (run) => applier.run(world.threadRandom.around(fetchMs), run);
     observeState(backend, (index, term, digest) => {
+      if (this.#applying.atMs !== world.timeline.now)
+        this.#applying = { atMs: world.timeline.now, afterIndex: index - 1 };
       world.checker.applied(member, index, term, digest);
       committer.entryEnded();
     });

@@ -6,6 +6,7 @@ import type { Reply } from "../../src/platform/native/batches.test-support.js";
 import { ErrInvalidAuthToken, ErrPermissionDenied, GrpcCode } from "../../src/proto/errors/index.js";
 import { authRpc, kvRpc } from "../../src/proto/index.js";
 import { memberFor } from "./lease-clients.js";
+import { allKeys } from "./list-clients.js";
 import { Random } from "./random.js";
 import { callUnary, type UnaryCall } from "./streams.js";
 import type { World } from "./world.js";
@@ -27,6 +28,7 @@ export class AuthClients {
   start(): void {
     this.#repeat(16, () => this.#administer());
     this.#repeat(48, () => (this.#token === null ? this.#logIn() : this.#useToken(this.#token)));
+    if (this.#world.scenario.fetchMs !== undefined) this.#repeat(48, () => this.#list());
   }
 
   /** Calls `run` about `times` times while faults are injected. */
@@ -66,6 +68,20 @@ export class AuthClients {
       else if (code === GrpcCode.OK && !checker.oracle.auth.hasHadRoleSince(guest.name, index))
         this.#world.fail("a revoked permission stops working", `${rpc.path} succeeds after entry ${index}`);
     });
+  }
+
+  /** Keys without values are read either at once or by a long read, which must not outlast the guest's role. */
+  #list(): void {
+    const world = this.#world;
+    const member = memberFor(world, this.#random.below(world.members.length));
+    if (member === null || this.#token === null) return;
+    const onReplySent = ({ code }: Reply): void => {
+      const index = member.process?.storage.worker.turnIndex ?? member.backend.consistentIndex;
+      if (code === GrpcCode.OK && !world.checker.oracle.auth.hasHadRoleSince(guest.name, index))
+        world.fail("a revoked permission stops working", `a list is sent after entry ${index}`);
+    };
+    const message = kvRpc.Range.encode({ ...allKeys, keysOnly: true, serializable: true });
+    callUnary(world, member, { rpc: kvRpc.Range, message, token: this.#token, timeoutMs: 2000, onReplySent }, () => {});
   }
 
   /** Calls any member. `onReply` also receives the index that the member had applied before the call. */

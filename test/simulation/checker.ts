@@ -7,7 +7,7 @@ import type { FromApply, StateSample } from "../../src/apply/index.js";
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { lastIndexOf, type Append, type Message } from "../../src/raft/index.js";
 import { compareSamples } from "../../src/server/index.js";
-import type { Member } from "../../src/state/membership/index.js";
+import { attributesIn, type Member } from "../../src/state/membership/index.js";
 import type { LogDisk } from "./log-disk.js";
 import { durabilityViolation } from "./message-durability.js";
 import { Oracle } from "./oracle.js";
@@ -94,10 +94,20 @@ export class Checker {
   membership: readonly Member[] = [];
   /** Index of the last change if that is a removal which names a successor, or else 0. */
   vacancyIndex = 0;
+  /** The index of the last change, and the member that it concerns, if any. */
+  lastChange = { index: 0, nodeId: 0n };
   /** Called when a ConfChangeV2 is first written to any member's log. */
   jointChangeProposed: (member: CheckedMember) => void = () => {};
   /** Called when a removal of a voter is first applied. */
   voterRemoved: (id: bigint) => void = () => {};
+  /** The members whose removal has been applied. */
+  readonly removedIds = new Set<bigint>();
+  /** The learners that are to replace an existing member, or were so when they were removed. */
+  readonly successorIds = new Set<bigint>();
+  /** The members whose attributes have been committed. */
+  readonly startedIds = new Set<bigint>();
+  /** The members that have sent an acknowledgment. */
+  readonly acknowledgingIds = new Set<bigint>();
   /** Entries up to this index are bootstrap entries, which count as committed without a quorum. */
   bootstrapIndex = 0;
   /** Called for each non-empty normal entry when it is first written to any member's log. */
@@ -207,8 +217,11 @@ export class Checker {
       const data = batch.dataOf(index);
       const digest = digestOf(type, data);
       const known = this.#committed[index];
-      if (known === undefined) this.#commit(member, { index, term: batch.term, type, data, digest });
-      else if (known.term !== batch.term || known.digest !== digest) {
+      if (known === undefined) {
+        this.#commit(member, { index, term: batch.term, type, data, digest });
+        const attributes = attributesIn(batch, index);
+        if (attributes !== null) this.startedIds.add(attributes.id);
+      } else if (known.term !== batch.term || known.digest !== digest) {
         this.#fail("committed entries never change", `${member.name} applies a different entry at ${index}`);
       }
       // Other entries may be applied ahead of a slow WAL. `flushed` checks that the database then waits for it.
@@ -267,7 +280,12 @@ export class Checker {
       this.#configurations.push({ index, confState });
       for (const { id, isLearner } of this.membership)
         if (!isLearner && !members.some((each) => each.id === id)) this.voterRemoved(id);
+      for (const { id } of this.membership) if (!members.some((each) => each.id === id)) this.removedIds.add(id);
+      for (const { id, isLearner } of members)
+        if (isLearner && members.some(({ replacedBy }) => replacedBy === id)) this.successorIds.add(id);
+        else this.successorIds.delete(id);
       this.membership = members;
+      this.lastChange = { index, nodeId: change.type === "confChange" ? change.nodeId : 0n };
       this.vacancyIndex = change.type === "confChange" && change.context?.replaces === change.nodeId ? index : 0;
     } else if (known !== text) {
       this.#fail("equal configurations", `${member.name} has a different configuration at entry ${index}`);
@@ -317,6 +335,10 @@ export class Checker {
     }
   }
 
+  readsReleased({ name }: CheckedMember, index: number): void {
+    this.#fail("read before release", `${name} reads entry ${index} from its WAL, which has released it`);
+  }
+
   /** Called when a member writes its hard state. */
   hardStateWritten(member: CheckedMember, { term, vote, commit }: HardState): void {
     const before = member.disk.durable.hardState;
@@ -346,9 +368,11 @@ export class Checker {
     const { id, disk, name } = member;
     const violation = durabilityViolation(m, { id, disk, leaderEntryTerm: this.#leaderEntryTerm });
     if (violation !== null) this.#fail(`${m.kind} after durable`, `${name} ${violation}`);
+    if (m.kind === "acknowledgment") this.acknowledgingIds.add(id);
     switch (m.kind) {
       case "append":
         this.leads(member, m.term);
+        this.#checkAppend(member, m);
         this.#noteReplicated(m);
         this.#checkCommitsOwnTerm(member, m.term, m.commit);
         break;
@@ -389,6 +413,24 @@ export class Checker {
     } else if (known.id !== id) this.#fail("one leader per term", `${name} is the second leader in term ${term}`);
     else if (known.starts !== starts)
       this.#fail("one leader per term", `${name} leads term ${term} again after a restart`);
+  }
+
+  /** Checks the committed entries of an append, which may have been read from the WAL. */
+  #checkAppend({ name }: CheckedMember, { prevIndex, prevTerm, entries, commit }: Append): void {
+    const committedAt = (index: number): CommittedEntry | undefined =>
+      index <= commit ? this.#committed[index] : undefined;
+    if ((committedAt(prevIndex)?.term ?? prevTerm) !== prevTerm)
+      this.#fail("appends match the Raft log", `${name} states term ${prevTerm} for entry ${prevIndex}`);
+    let index = prevIndex + 1;
+    for (const batch of entries) {
+      if (batch.firstIndex !== index) this.#fail("appends match the Raft log", `${name} skips entry ${index}`);
+      for (; index <= batch.lastIndex; index++) {
+        const known = committedAt(index);
+        if (known === undefined) return;
+        if (known.term !== batch.term || known.digest !== digestOf(batch.typeOf(index), batch.dataOf(index)))
+          this.#fail("appends match the Raft log", `${name} sends a different entry at ${index}`);
+      }
+    }
   }
 
   #noteReplicated(append: Append): void {

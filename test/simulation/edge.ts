@@ -34,7 +34,8 @@ interface OpenCall {
   index: number;
 }
 
-export const methodPaths = servedMethods.map(({ path }) => path);
+const methodPaths = servedMethods.map(({ path }) => path);
+export const applyMethods = servedMethods.map(({ applyHandler }) => applyHandler);
 /** The RPCs whose entries contain the request's bytes. */
 const proposedVerbatim = new Set<object>([
   kvRpc.Put,
@@ -55,7 +56,7 @@ export class SimulatedEdge {
   readonly #unread: { readonly record: Uint8Array; readonly starts?: ServerCall }[] = [
     { record: callRecord(0, nothing, 0, CallKind.Connect, "root", MetadataTag.CommonName) },
   ];
-  readonly #replies = new ReplyJoiner();
+  readonly #replies = new ReplyJoiner((callId) => this.#calls.get(callId)?.call.rpc !== kvRpc.RangeStream);
   #nextCallId = 1;
   #isWoken = false;
   #isOffline = false;

@@ -36,6 +36,8 @@ export const faultEffects = [
   "write misdirected",
   "sync failed",
   "sync slow",
+  "read failed",
+  "read misplaced",
   "disk hung",
   "apply slow",
   "log bit flipped",

@@ -1,7 +1,7 @@
 /**
  * Adds to a scenario what production reaches only with much data or an unusual network: small thresholds for the apply
- * thread and for Raft, key index checkpoints, defragmentations, false reports of an exit, an outage of all disks,
- * congested connections, reports of unreachable peers, and replacements of members.
+ * thread and for Raft, slow fetches of records, key index checkpoints, defragmentations, false reports of an exit, an outage of all disks,
+ * slow catch-ups, congested connections, reports of unreachable peers, and replacements of members.
  */
 import { Random } from "./random.js";
 import { leader, type Fault, type Scenario } from "./scenario.js";
@@ -10,11 +10,13 @@ import type { FaultPoint } from "./simulated-wal.js";
 export function withRarePaths(scenario: Scenario): Scenario {
   const additions = [
     withSmallApplyLimits,
+    withSlowFetches,
     withIndexCheckpoints,
     withDefragmentations,
     withFalseExits,
     withStorageOutage,
     withSmallRaftLimits,
+    withSlowCatchUps,
     withCongestion,
     withUnreachableReports,
     withReplacements,
@@ -49,6 +51,20 @@ function withSmallApplyLimits(scenario: Scenario): Scenario {
     ...(random.oneIn(4) && { mailboxBytes: random.pick([256, 1024]) }),
     ...(random.oneIn(6) && { unflushedEntriesMax: random.pick([3, 10]) }),
   };
+}
+
+/** Even a few keys make a long read or a long watch response, whose fetches take long enough for anything to happen. */
+function withSlowFetches(scenario: Scenario): Scenario {
+  const random = new Random(scenario.seed, 121);
+  if (!random.oneIn(4)) return scenario;
+  const { calls, watches } = scenario.applyLimits!;
+  const longLimits = { shortEvents: 2, shortBytes: 200, shortPrevious: random.pick([0, 1]), events: 1, bytes: 100 };
+  const applyLimits = {
+    ...scenario.applyLimits,
+    calls: { ...calls, readSlice: { keys: random.pick([1, 1, 3]), bytes: 64 }, busyBytes: random.pick([0, 1000]) },
+    watches: { ...watches, longLimits, fragmentBytesMax: random.pick([100, 300]) },
+  };
+  return { ...scenario, applyLimits, fetchMs: random.pick([1, 10, 60]) };
 }
 
 /** Members write checkpoints every few revisions, and restart so that they load them. */
@@ -117,6 +133,23 @@ function withSmallRaftLimits(scenario: Scenario): Scenario {
     ...(random.oneIn(10) && { unappliedBytesMax: random.pick([300, 2000]) }),
   };
   return { ...scenario, limits };
+}
+
+/** Members keep almost no entries in memory, and one needs a snapshot, or restarts, while its apply thread is paused. */
+function withSlowCatchUps(scenario: Scenario): Scenario {
+  const { seed, members, durationMs, electionMs } = scenario;
+  const random = new Random(seed, 191);
+  if (members < 3 || !random.oneIn(4)) return scenario;
+  const faults = someTimes(scenario, random).flatMap((time): Fault[] => {
+    const [atMs, member] = [time - 0.15 * durationMs, random.below(members)];
+    const forMs = random.pick([0.3, 1, 2]) * electionMs;
+    return [
+      { kind: "crash", atMs, member, downMs: random.pick([0.3, 0.8]) * electionMs, point: null, count: 1 },
+      { kind: "pause", atMs: atMs + 0.85 * electionMs, member, forMs, threads: "apply" },
+    ];
+  });
+  const limits = { ...scenario.limits, catchUpBytesMax: random.pick([0, 100]), snapshotGraceMs: 30_000 };
+  return { ...scenario, limits, snapshotCount: 2, catchupEntries: 1, faults: [...scenario.faults, ...faults] };
 }
 
 /** Returns a member, usually the leader, and some or all of its peers. */

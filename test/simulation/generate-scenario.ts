@@ -366,14 +366,11 @@ function withExitDetectionDelay(scenario: Scenario): Scenario {
   return random.oneIn(2) ? scenario : { ...scenario, noticeMs: random.pick([0.05, 0.2, 0.5]) * scenario.electionMs };
 }
 
-/**
- * For some seeds, limits the Raft log's size in bytes. The entries that a snapshot's receiver needs next may not fit
- * either.
- */
+/** For some seeds, limits the size in bytes of the Raft log, and of the backlog of a follower that is catching up. */
 function withSmallLog(scenario: Scenario): Scenario {
   const random = new Random(scenario.seed, 111);
   if (!random.oneIn(4)) return scenario;
-  const limits = { ...scenario.limits, receiversBytesMax: random.pick([1000, 5000, 1 << 20]) };
+  const limits = { ...scenario.limits, catchUpBytesMax: random.pick([0, 100, 1000]) };
   return { ...scenario, limits, logBytesMax: random.pick([200, 1000, 5000]) };
 }
 

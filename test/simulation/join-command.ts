@@ -73,7 +73,14 @@ export class JoinCommand {
     const isUrlFree =
       this.#atUrl(checker.membership) === undefined &&
       members.filter(({ firstUrl }) => request.peerURLs.includes(firstUrl)).length === 1;
-    return request.inPlace && isUrlFree && failure.includes("not found");
+    // The member that has responded must have seen that the removal is the last change.
+    const { index, nodeId } = checker.lastChange;
+    const isKnown = checker.membership.every(
+      ({ id }) => (this.#world.memberOf(id)?.process?.core?.raft.node.log.prevIndex ?? Infinity) < index,
+    );
+    // The removal of a successor leaves the old member in its place, so an addition would be one voter too many.
+    const isVacant = nodeId === request.ID && !checker.successorIds.has(nodeId);
+    return request.inPlace && isUrlFree && isVacant && isKnown && failure.includes("not found");
   }
 
   #atUrl(members: readonly Member[]): Member | undefined {

@@ -1,4 +1,4 @@
-/** The ports through which a simulated process that has lost its data rejoins its cluster. */
+/** The ports through which a simulated process finds out which member it is. */
 import { silentLogger } from "../../src/platform/base/index.js";
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
 import type { JoinPorts } from "../../src/server/index.js";

@@ -33,6 +33,7 @@ class Harness {
       faultPoint: nothing,
       synced: nothing,
       released: nothing,
+      readsReleased: nothing,
       noteFault: nothing,
     });
   }

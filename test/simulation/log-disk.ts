@@ -10,7 +10,7 @@ import { copyOf } from "../../src/platform/base/index.js";
 import { crc32c } from "../../src/platform/native/index.js";
 import { WalCorruptError } from "../../src/storage/wal/index.js";
 import type { Random } from "./random.js";
-import { LogState, readRecords, type LogRecord } from "./log-records.js";
+import { LogState, readRecords, sliceEntries, type EntriesRecord, type LogRecord } from "./log-records.js";
 import type { DurableLog } from "./message-durability.js";
 
 /** Much smaller than a real sector, so that the simulation's small batches span several and a crash can tear them. */
@@ -85,6 +85,17 @@ export class LogDisk implements DurableLog {
   #unsynced: UnsyncedBatch | null = null;
   /** Sectors before this one have been synced. */
   #syncedEnd = 0;
+
+  /** Returns a copy of a disk that has no write in flight. */
+  copy(): LogDisk {
+    const { metadata, installedIndex } = this;
+    const copy = Object.assign(new LogDisk(), { metadata, installedIndex, durable: this.durable.clone() });
+    for (const [index, term] of this.terms.entries()) copy.terms[index] = term;
+    for (const [sector, bytes] of this.#sectors) copy.#sectors.set(sector, copyOf(bytes));
+    [copy.#batches, copy.#head] = [[...this.#batches], this.#head.clone()];
+    [copy.#first, copy.#next, copy.#syncedEnd] = [this.#first, this.#next, this.#syncedEnd];
+    return copy;
+  }
 
   /** Writes one batch of complete records without making it durable. Returns whether the write was misdirected. */
   write(records: Uint8Array, random: Random): "in its place" | "misdirected" {
@@ -186,6 +197,34 @@ export class LogDisk implements DurableLog {
     this.#sectors.get(random.pick(sectors))![random.below(sectorBytes)]! ^= 1 << random.below(8);
     this.isCorrupt = true;
     return true;
+  }
+
+  /**
+   * Returns entries of `term` from `first` on, up to `last` or the end of the batch with which they reach `bytes`.
+   * Returns null if a batch is corrupt, or the entries are missing.
+   */
+  readEntries(first: number, last: number, term: number, bytes: number): EntriesRecord[] | null {
+    const result: EntriesRecord[] = [];
+    const start = this.#batches.find(({ maxIndex }) => maxIndex >= first);
+    const head = start && this.#sectors.get(start.sector);
+    if (start === undefined || head === undefined) return null;
+    // The real WAL does not know the chain in the middle of a segment either.
+    const view = new DataView(head.buffer);
+    let place = { sector: start.sector, number: view.getUint32(20, true), crc: view.getUint32(16, true) };
+    for (let next = first, size = 0; next <= last && size < bytes;) {
+      const found = this.#read(place);
+      if (found.kind !== "batch") return null;
+      for (const record of found.records) {
+        if (record.kind !== "entries" || record.entries.term !== term) continue;
+        const end = Math.min(last, record.entries.lastIndex);
+        if (next < record.entries.firstIndex || next > end) continue;
+        result.push(sliceEntries(record.entries, next, end));
+        size += result.at(-1)!.bytes.length;
+        next = end + 1;
+      }
+      place = found.next;
+    }
+    return result;
   }
 
   /** Releases entries up to `index`. Entries after the newest snapshot mark are always kept. */

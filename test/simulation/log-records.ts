@@ -25,7 +25,7 @@ interface Mark {
 }
 
 /** One entries record. `bytes` is the complete encoded record. */
-interface EntriesRecord {
+export interface EntriesRecord {
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly term: number;
@@ -85,7 +85,7 @@ function readRecord(bytes: Uint8Array): LogRecord {
 }
 
 /** Returns a record that contains only the entries `first` to `last`. */
-function sliceEntries(record: EntriesRecord, first: number, last: number): EntriesRecord {
+export function sliceEntries(record: EntriesRecord, first: number, last: number): EntriesRecord {
   if (first === record.firstIndex && last === record.lastIndex) return record;
   const view = viewOf(record.bytes);
   const total = view.getUint32(headerBytes + 8, true);

@@ -24,7 +24,7 @@ const restartMs = 500;
 const removedDelayMs = 1000;
 
 /** A member's monotonic and wall clocks. */
-class HostClock {
+export class HostClock {
   /** Speed of the monotonic clock relative to simulated time. */
   rate = 1;
   /** Offset added to the wall clock. May be negative. */
@@ -72,12 +72,10 @@ export class SimulatedMember implements CheckedMember {
   /** The small state files, by path. */
   readonly files = new Map<string, Buffer>();
   readonly marks: MemberStorage["marks"] = {
-    lowDisk: { isSet: false },
     quarantine: {
       path: "",
       read: () => this.#quarantineReason,
       write: (reason) => this.#quarantined(reason),
-      clear: () => {},
     },
     setRemoved: () => {},
     setLost: () => {},
@@ -99,6 +97,8 @@ export class SimulatedMember implements CheckedMember {
   loss: Error | "volume" | null = null;
   /** An index at which the cluster lists the member as started. */
   publishedIndex: number | null = null;
+  /** Whether the member's volume was emptied before its first acknowledgment, or while it was an unstarted learner. */
+  #wasEmptiedUnstarted = false;
   /** The member that this one has become by rejoining. */
   #successor: SimulatedMember | null = null;
   /** Describes the corruption injected into the backend, or null if there is none. */
@@ -143,6 +143,10 @@ export class SimulatedMember implements CheckedMember {
   get recovery(): ReturnType<typeof recoveryFrom> | null {
     if (this.loss === null) return null;
     return this.loss === "volume" ? "rejoin" : recoveryFrom(this.loss, this.config, () => this.isQuarantined);
+  }
+  /** Whether the member may use its ID again without its data, until a peer that remembers it objects. */
+  get mayKeepId(): boolean {
+    return this.#wasEmptiedUnstarted && this.publishedIndex === null;
   }
   get isQuarantined(): boolean {
     return this.#quarantineReason !== null;
@@ -263,19 +267,43 @@ export class SimulatedMember implements CheckedMember {
     this.restartAfter(downMs);
     if (!this.config.waitForPeers && !members.every((peer) => peer.current === this || knows(peer))) return;
     faultCounts.note("volume emptied");
+    this.loseVolume();
+  }
+
+  /** Gives the member an empty volume while it is down. */
+  loseVolume(): void {
+    const { checker } = this.world;
     this.loss = "volume";
+    const isLearner = checker.membership.some(({ id, isLearner }) => id === this.id && isLearner);
+    this.#wasEmptiedUnstarted =
+      !checker.acknowledgingIds.has(this.id) || (isLearner && !checker.startedIds.has(this.id));
   }
 
   /** Called when the member has an ID with which to start afresh. The old disk stays, for the checks of past quorums. */
   rejoinedAs(id: bigint): void {
     const { world } = this;
-    if (world.memberOf(id) !== undefined) world.fail("a member without its WAL gets a new ID", this.name);
+    const keepsId = id === this.id && this.mayKeepId && this.loss === "volume";
+    if (world.memberOf(id) !== undefined && !keepsId) world.fail("a member without its WAL gets a new ID", this.name);
     this.process!.kill();
     this.process = null;
+    if (keepsId) return this.#startAfresh();
     this.#successor = new SimulatedMember(world, world.members.length, { id, peerURLs: [this.firstUrl] }, this.config);
     world.join(this.#successor);
     world.faultCounts.note("member rejoined");
     world.faults.occurred("member rejoined");
+  }
+
+  /**
+   * No peer can tell such a start from the first one. The lost disk has counted for no commit, and the checker still
+   * rejects a second vote in a term.
+   */
+  #startAfresh(): void {
+    [this.loss, this.bootstrapped, this.#quarantineReason] = [null, false, null];
+    this.hasDiverged = false;
+    for (const files of [this.files, this.snapshots]) files.clear();
+    this.checkpointFile.remove();
+    this.world.trace?.note(this, "change", "joins again under its ID");
+    this.start();
   }
 
   /** Replaces the corrupt database with an empty one. */
@@ -401,8 +429,15 @@ export class SimulatedMember implements CheckedMember {
       (error instanceof WalCorruptError && this.disk.isCorrupt) ||
       (error instanceof StoreCorruptError && this.storeCorruption !== null);
     if (isInjectedCorruption) this.#noteCorruptionDetected(error);
-    if (isInjectedCorruption || (error instanceof BootstrapError && this.loss !== null)) this.exit(error.message);
+    if (isInjectedCorruption || (error instanceof BootstrapError && (this.loss !== null || this.mayKeepId)))
+      this.exit(error.message);
+    else if (error instanceof BootstrapError && this.isRightlyRemoved(error.message)) this.onRemoved();
     else this.world.failed(error, this.name);
+  }
+
+  /** A new member may learn of its removal from a peer's response before it has heard from a leader, and then exits. */
+  isRightlyRemoved(reason: string): boolean {
+    return this.world.checker.removedIds.has(this.id) && reason.includes("permanently removed");
   }
 
   #noteCorruptionDetected(error: WalCorruptError | StoreCorruptError): void {

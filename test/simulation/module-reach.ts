@@ -17,10 +17,12 @@ export const exceptions: Readonly<Record<string, readonly string[]>> = {
     "server/member/start-server",
     "server/requests/apply-worker",
   ],
-  "creates or converts a data directory, at a first start or at an operator's request": [
-    "server/bootstrap/",
+  "looks up hosts at a first start, or converts a data directory at an operator's request": [
+    "server/bootstrap/discovery",
+    "server/bootstrap/host-check",
+    "server/bootstrap/peer-url-match",
+    "server/bootstrap/srv",
     "server/offline/",
-    "server/recovery/force-new-cluster",
     "server/recovery/intact-copy",
   ],
   "has its own randomized test": ["api/grpc/txn-conflicts", "server/backup/"],

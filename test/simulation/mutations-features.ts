@@ -13,10 +13,10 @@ export const featureMutations: readonly Mutation[] = [
     edits: [edit("server/withdrawal/withdrawal", 'health !== "full"', 'health !== "full" && health !== "unreachable"')],
   },
   {
-    name: "a late NOSPACE alarm is never cleared",
+    name: "a member clears the alarm for its quota instead of that for its disk",
     rule: "a member clears its alarm when it has disk space again",
-    edits: [edit("server/cluster/publisher", " && !this.#isAlarmPending", "")],
-    test: { file: "src/server/cluster/publisher", name: "becomes active late" },
+    edits: [edit("server/cluster/publisher", "diskAlarmIdOf(identity.memberId)", "identity.memberId")],
+    test: { file: "src/server/cluster/publisher", name: "never clears another alarm" },
   },
   {
     name: "a full leader waits for its peers to finish starting",
@@ -112,8 +112,8 @@ export const featureMutations: readonly Mutation[] = [
     edits: [
       edit(
         "server/cluster/replacements",
-        "this.#replaceInPlace(previous.id, learner, finish)",
-        "reconfiguration.remove(previous.id, () => reconfiguration.addMember(learner, this.#options.learnersMax, finish))",
+        "this.#replaceInPlace(id, learner, (outcome) => done(outcome, learner))",
+        "reconfiguration.remove(id, () => reconfiguration.addMember(learner, this.#options.learnersMax, (o) => done(o, learner)))",
       ),
     ],
     firstSeed: 40,
@@ -127,8 +127,8 @@ export const featureMutations: readonly Mutation[] = [
   {
     name: "a member rejoins under an ID that is listed as unstarted",
     rule: "a member without its WAL gets a new ID",
-    edits: [edit("server/bootstrap/join", "cluster !== null && isRejoining", "false")],
-    test: { file: "src/server/recovery/rejoin", name: "has had data" },
+    edits: [edit("server/bootstrap/start-decision", "entry.id !== formerId && !mayHaveRun && ", "")],
+    test: { file: "src/server/bootstrap/start-decision", name: "has had data" },
   },
   {
     name: "a quarantined member gives up its data",

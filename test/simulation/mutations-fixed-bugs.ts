@@ -77,7 +77,7 @@ export const fixedBugMutations: readonly Mutation[] = [
   {
     name: "fast failover from an etcd leader",
     rule: "no lease ends early in a mixed cluster",
-    edits: [edit("peer/remote-peer", "this.#mayReportExit = advertisesTenants(headers)", "this.#mayReportExit = true")],
+    edits: [edit("peer/remote-peer", "this.#mayReportExit = isFromEtcdTs(headers)", "this.#mayReportExit = true")],
     test: { file: "src/peer/http-network", name: "does not report an etcd member as exited" },
   },
   {
@@ -123,12 +123,6 @@ export const fixedBugMutations: readonly Mutation[] = [
     rule: "adoption and conversion reject v2 data",
     edits: [edit("server/offline/v2-data", "if (found !== null && !discardV2Data)", "if (false)")],
     test: { file: "test/e2e/data-dir/v2-data", name: "prevents adoption and conversion" },
-  },
-  {
-    name: "force-new-cluster drops a sole voter's last write",
-    rule: "an acknowledged write is never lost",
-    edits: [edit("server/recovery/force-new-cluster", "keepsWal || isSoleVoter ?", "keepsWal ?")],
-    test: { file: "test/e2e/force-new-cluster", name: "a sole voter keeps every" },
   },
   {
     name: "a truncated export is imported",

@@ -351,10 +351,66 @@ const snapshots: readonly Mutation[] = [
   },
 ];
 
+const catchUpTest = (name: string) => ({ file: "test/scenario/catch-up", name });
+
+const catchUps: readonly Mutation[] = [
+  {
+    name: "catch-up: a read's entries are sent for a later position",
+    rule: "an append holds the leader's entries at its indexes (§3.5)",
+    edits: [
+      edit(
+        "raft/catch-up",
+        "this.#entries = null;\n        if (this.#pendingRead",
+        `if (entries !== null && index > entries.lastIndex) {
+          const [stale] = entries.slice(entries.lastIndex, entries.lastIndex);
+          entries.push(stale.at(stale.term, entries.lastIndex + 1));
+          return this.entriesAt(index);
+        }
+        this.#entries = null; if (this.#pendingRead`,
+      ),
+    ],
+  },
+  {
+    name: "catch-up: a read is trusted to start at the requested entry",
+    rule: "a read that returns other entries counts as failed",
+    edits: [
+      edit("raft/catch-up", "batch.firstIndex !== nextIndex || ", ""),
+      edit(
+        "raft/catch-up",
+        "this.#entries.push(batch);",
+        "this.#entries.push(batch.at(batch.term, this.#entries.lastIndex + 1));",
+      ),
+    ],
+  },
+  {
+    name: "catch-up: entries that have left memory get the latest term",
+    rule: "an append states the term of the entry before it (§3.5)",
+    edits: [edit("raft/wal-prefix", "this.runAt(index)?.term ?? unknownTerm", "this.#runs.at(-1).term")],
+  },
+  {
+    name: "catch-up: the WAL is released although Raft still reads it",
+    rule: "the WAL keeps the entries that a follower needs",
+    edits: [edit("server/raft/raft-loop", "Math.min(unneededIndex, markIndex, ", "Math.min(markIndex, ")],
+  },
+  {
+    name: "catch-up: overwritten entries are accepted from the WAL",
+    rule: "an index and a term identify an entry (§3.5)",
+    edits: [edit("raft/catch-up", " || batch.term !== term", "")],
+    test: catchUpTest("returns an overwritten entry"),
+  },
+  {
+    name: "catch-up: a backlog pauses a voter",
+    rule: "backpressure costs no commit",
+    edits: [edit("raft/catch-up", "return !this.#member.configuration.isVoter(this.#to)", "return true")],
+    test: catchUpTest("the quorum needs"),
+  },
+];
+
 export const raftMutations: readonly Mutation[] = [
   ...elections,
   ...replication,
   ...reads,
   ...configurations,
   ...snapshots,
+  ...catchUps,
 ];

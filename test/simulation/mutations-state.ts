@@ -131,13 +131,7 @@ const compaction: readonly Mutation[] = [
   {
     name: "a compaction removes a revision that it must keep",
     rule: "a key's newest revision at or before the compaction revision is kept",
-    edits: [
-      edit(
-        "storage/mvcc/compaction",
-        "if (!this.#scan.available.has(main, sub)) {",
-        "if (main < this.scheduled.revision || !this.#scan.available.has(main, sub)) {",
-      ),
-    ],
+    edits: [edit("storage/mvcc/compaction", "if (!isKept) {", "if (main < this.scheduled.revision || !isKept) {")],
   },
   {
     name: "a compaction goes one revision too far",

@@ -14,8 +14,8 @@ const events: readonly Mutation[] = [
     edits: [
       edit(
         "apply/watch/synced-watchers",
-        "watchers.setMinRevision(watcher, revision);",
-        "watchers.setMinRevision(watcher, revision + 1);",
+        "watchers.setMinRevision(watcher, pending.firstRevision(slot));",
+        "watchers.setMinRevision(watcher, pending.firstRevision(slot) + 1);",
       ),
     ],
     firstSeed: 27,
@@ -49,16 +49,9 @@ const events: readonly Mutation[] = [
     rule: "a watcher sees events in order",
     edits: [
       edit(
-        "apply/watch/event-batch",
-        "this.#deliveryNext.set(last, delivery);",
-        `{
-            this.#deliveryNext.set(last, delivery);
-            const before = this.#deliveryEvents.get(last);
-            if (this.#revisions.get(before) === this.#revision) {
-                this.#deliveryEvents.set(last, this.#deliveryEvents.get(delivery));
-                this.#deliveryEvents.set(delivery, before);
-            }
-        }`,
+        "apply/watch/synced-watchers",
+        "for (let i = 0; i < changes.count; i++) {",
+        "for (let i = changes.count - 1; i >= 0; i--) {",
       ),
     ],
   },
@@ -121,6 +114,18 @@ const events: readonly Mutation[] = [
       edit("apply/watch/watches", "progressDue(watcher) && this.#synced.has(watcher) &&", "progressDue(watcher) &&"),
     ],
     firstSeed: 37,
+  },
+  {
+    name: "each part of a catch-up has the current revision in its header",
+    rule: "a watcher has been sent every event up to a header's revision",
+    test: { file: "src/apply/watch/watches", name: "resumes after the revision of any header" },
+    edits: [
+      edit(
+        "apply/watch/catch-up",
+        "return this.#position.main - 1;",
+        "return this.#dependencies.store.currentRevision;",
+      ),
+    ],
   },
   {
     name: "watchers of compacted revisions are not canceled",

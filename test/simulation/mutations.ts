@@ -7,7 +7,9 @@ import { edit, type Mutation } from "./mutation.js";
 import { featureMutations } from "./mutations-features.js";
 import { fixedBugMutations } from "./mutations-fixed-bugs.js";
 import { raftMutations } from "./mutations-raft.js";
+import { readMutations } from "./mutations-reads.js";
 import { simulatorMutations } from "./mutations-simulator.js";
+import { startMutations } from "./mutations-start.js";
 import { stateMutations } from "./mutations-state.js";
 
 const hostMutations: readonly Mutation[] = [
@@ -62,8 +64,13 @@ const hostMutations: readonly Mutation[] = [
   {
     name: "a late range reads the current revision",
     rule: "a range that is read after its transaction sees no later write",
-    edits: [edit("apply/write/late-responses", "this.#fields, revision, 0,", "this.#fields, 0, 0,")],
-    firstSeed: 15,
+    edits: [
+      edit(
+        "apply/write/txn-writer",
+        "this.#rangeFields, this.#store.visibleRevision))",
+        "this.#rangeFields, Infinity))",
+      ),
+    ],
   },
   {
     name: "read does not wait for apply",
@@ -183,8 +190,8 @@ const hostMutations: readonly Mutation[] = [
     edits: [
       edit(
         "apply/write/applier",
-        "const fits = this.#quota.allows(putCost(fields));",
-        "if (this.#callId === 0 && this.#appliedIndex % 7 === 3) return null;\n        const fits = this.#quota.allows(putCost(fields));",
+        "if (!this.#quota.allows(putCost(fields)))",
+        "if (this.#callId === 0 && this.#appliedIndex % 7 === 3) return null;\n        if (!this.#quota.allows(putCost(fields)))",
       ),
     ],
   },
@@ -265,7 +272,9 @@ export const mutations: readonly Mutation[] = [
   ...raftMutations,
   ...hostMutations,
   ...stateMutations,
+  ...readMutations,
   ...featureMutations,
   ...fixedBugMutations,
+  ...startMutations,
   ...simulatorMutations,
 ];

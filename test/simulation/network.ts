@@ -274,7 +274,7 @@ export class Network {
       if (process?.peers.handler?.isRemoved(from.id) === true) {
         // Like the real transport, drop a removed member's message and notify the sender of its removal.
         this.#lose(from, to, message);
-        this.transmit(to, from, () => from.process?.peers.handler?.removed());
+        this.transmit(to, from, () => from.process?.peers.handler?.removed(to.id));
       } else if (process !== null && to.up) {
         trace?.message(from, to, message, sentAt, true);
         process.peers.receive(message, from.id);

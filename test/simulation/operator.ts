@@ -6,7 +6,7 @@
 import type { Reply } from "../../src/platform/native/batches.test-support.js";
 import { ErrLearnerNotReady, GrpcCode } from "../../src/proto/errors/index.js";
 import { AlarmAction, AlarmType, maintenanceRpc, type Member as ListedMember } from "../../src/proto/index.js";
-import { quorumOf, type Member } from "../../src/state/membership/index.js";
+import { diskAlarmIdOf, quorumOf, type Member } from "../../src/state/membership/index.js";
 import {
   commandOf,
   commandRpcs,
@@ -113,23 +113,31 @@ export class Operator {
   }
 
   /**
-   * Runs `member replace --resume` for a member whose rejoin was interrupted after its removal, in the two cases in which it
-   * cannot add itself. A leader whose Raft log names the successor needs no help.
+   * Helps a member whose rejoin was interrupted after its removal, unless the leader's Raft log names the successor. Runs
+   * `member replace --resume` or, where that cannot know the place to be vacant, `member add --learner`.
    */
-  #readmit({ id: ID, firstUrl, config }: SimulatedMember): void {
+  #readmit({ id: ID, firstUrl }: SimulatedMember): void {
     const world = this.#world;
     const { membership, vacancyIndex } = world.checker;
     if (vacancyIndex > (world.leader.process?.core?.raft.node.log.prevIndex ?? 0)) return;
     if (membership.some(({ peerURLs }) => peerURLs.includes(firstUrl)) || !world.faultRandom.oneIn(readmitPolls))
       return;
-    if (!config.waitForPeers && !membership.some(({ isLearner }) => isLearner)) return;
+    const cluster = world.leader.process?.core?.cluster;
+    if (cluster !== undefined && cluster.view.lastChange?.nodeId !== ID) {
+      // The direct call stands for raising --max-learners, which a read replica may have used up.
+      const { reconfiguration, replacements } = cluster;
+      const learner = reconfiguration.newMember([firstUrl], true);
+      return world.leader.process!.main.run(0, () =>
+        reconfiguration.addMember(learner, replacements.learnersMax, () => {}),
+      );
+    }
     const rpc = commandRpcs.replaceMember;
     const message = rpc.encode({ ID, peerURLs: [firstUrl], inPlace: true });
     callUnary(world, world.leader, { rpc, message, timeoutMs: requestTimeoutMs, cancels: true }, () => {});
   }
 
   /**
-   * Chooses a side, as docs/divergence.md describes, if the voters that could break a tie need a snapshot. That is a copy
+   * Chooses a side, as docs/corruption.md describes, if the voters that could break a tie need a snapshot. That is a copy
    * of the leader's data, and would confirm a leader that has diverged just as well.
    */
   #settleDispute(): void {
@@ -153,7 +161,7 @@ export class Operator {
     const world = this.#world;
     const rpc = maintenanceRpc.Alarm;
     for (const memberID of world.checker.oracle.noSpaceIds) {
-      const member = world.memberOf(memberID)!;
+      const member = world.memberOf(memberID) ?? world.memberOf(diskAlarmIdOf(memberID))!;
       const staysCutOff = world.leader.isFrozen && !world.network.isIntact(member, world.leader);
       if (!member.isFrozen && !staysCutOff && !member.hadQuota && world.isActive(member)) continue;
       const message = rpc.encode({ action: AlarmAction.DEACTIVATE, alarm: AlarmType.NOSPACE, memberID });

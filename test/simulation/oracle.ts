@@ -30,6 +30,10 @@ interface Stored {
   readonly version: number;
 }
 
+export interface Listed extends Stored {
+  readonly key: string;
+}
+
 /** A key's history: each state with the revision from which it applies. A null state means deleted. */
 type KeyHistory = { readonly from: number; readonly stored: Stored | null }[];
 
@@ -181,9 +185,16 @@ export class Oracle {
 
   /** Returns the expected result of a range over all keys at the current revision. */
   all(): string {
-    const shown = [...this.#histories.keys()].sort().map((key) => this.#describeAt(key, this.revision));
-    const there = shown.filter((each) => each !== "");
-    return `range(${there.length}:${there.join()})`;
+    const shown = this.listAt(this.revision).map((listed) => describeStored(listed.key, listed));
+    return `range(${shown.length}:${shown.join()})`;
+  }
+
+  /** Returns all keys that exist at a revision, in key order. */
+  listAt(revision: number): Listed[] {
+    return [...this.#histories.keys()].sort().flatMap((key) => {
+      const stored = this.#at(key, revision);
+      return stored === null ? [] : [{ ...stored, key }];
+    });
   }
 
   #at(key: string, revision: number): Stored | null {

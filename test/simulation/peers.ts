@@ -6,6 +6,7 @@
 import { fail } from "node:assert/strict";
 import type { Member } from "../../src/state/membership/index.js";
 import type {
+  MemberView,
   Path,
   PeerRpcCallback,
   PeerHandler,
@@ -16,7 +17,7 @@ import type {
   SnapshotBytes,
 } from "../../src/peer/index.js";
 import { Wire } from "../../src/peer/wire.test-support.js";
-import { ErrTooManyLearners } from "../../src/proto/errors/index.js";
+import { ErrTooManyLearners, ErrUnhealthy } from "../../src/proto/errors/index.js";
 import type { Acknowledgment, Message, SnapshotMessage } from "../../src/raft/index.js";
 import type { MemoryBackend } from "../../src/storage/backend/index.js";
 import type { SimulatedMember } from "./member.js";
@@ -55,8 +56,7 @@ export class SimulatedPeers implements PeerNetwork {
   readonly #arrived: { readonly message: Message; readonly peerId: bigint }[] = [];
   readonly #links = new Map<bigint, RelayedLink>();
   #peerIds: ReadonlySet<bigint> = new Set();
-  /** The URLs of the members that have asked this process to replace them. */
-  readonly #rejoiningUrls = new Set<string>();
+  #announced: MemberView | null = null;
   /** The processes of the peers from which a message has arrived. */
   readonly #connected = new WeakSet<PeerHandler>();
   #durableToken = -1;
@@ -76,7 +76,9 @@ export class SimulatedPeers implements PeerNetwork {
     clock.every(probeIntervalMs, () => this.#probe());
   }
 
-  announceFounder(): void {}
+  announce(view: MemberView): void {
+    this.#announced = view;
+  }
 
   setMembers(peers: readonly Member[]): void {
     this.#peerIds = new Set(peers.map(({ id }) => id));
@@ -183,7 +185,8 @@ export class SimulatedPeers implements PeerNetwork {
   /** Called when a snapshot message and its file arrive. */
   receiveSnapshot(message: SnapshotMessage, file: SimulatedFile): void {
     this.handler?.receiveSnapshot(message, file).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === "ENOSPC") file.stored(false);
+      // The disk is full, or the member has not yet decided to trust the sender.
+      if (error.code === "ENOSPC" || error instanceof ErrUnhealthy) file.stored(false);
       else this.#process.failed(error);
     });
   }
@@ -252,12 +255,14 @@ export class SimulatedPeers implements PeerNetwork {
 
   #mayReplace({ firstUrl }: SimulatedMember): boolean {
     const members = [...(this.#process.core?.cluster.view.members.values() ?? [])];
-    if (members.some(({ peerURLs }) => peerURLs.includes(firstUrl))) this.#rejoiningUrls.add(firstUrl);
-    return this.#rejoiningUrls.has(firstUrl);
+    return members.some(({ peerURLs }) => peerURLs.includes(firstUrl));
   }
 
   #handle<T extends PeerTopic>(request: PeerRpcRequest<T>, respond: PeerRpcCallback<T>): void {
     const { world, name } = this.#process.member;
+    // The cast is safe because of the comparison, which does not narrow `T`.
+    if (this.#process.core === null && this.#announced !== null && request.topic === "view")
+      return (respond as PeerRpcCallback<"view">)({ value: this.#announced });
     this.handler?.handleRequest(request, (response) => {
       if (response !== null && "error" in response && response.error.message === ErrTooManyLearners.message)
         world.fail("a read replica does not prevent a rejoin", name);
@@ -289,7 +294,7 @@ export class SimulatedPeers implements PeerNetwork {
       this.#call(id, serve, ({ report, isRemoved }) => {
         this.handler?.guard?.reported(id, report);
         // An excluded peer gets no messages to reject. A real member still dials its streams, and learns of its removal.
-        if (isRemoved && this.#excludes(id)) this.handler?.removed();
+        if (isRemoved && this.#excludes(id)) this.handler?.removed(id);
       });
   }
 
@@ -316,11 +321,7 @@ export class SimulatedPeers implements PeerNetwork {
 
   requireReplacement(): void {}
 
-  supportsReplacement(): boolean {
-    return true;
-  }
-
-  supportsConditions(): boolean {
+  runsEtcdTs(): boolean {
     return true;
   }
 

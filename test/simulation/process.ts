@@ -9,8 +9,8 @@ import { Registry } from "../../src/platform/metrics/index.js";
 import type { RaftNode } from "../../src/raft/index.js";
 import {
   EtcdServer,
-  planMember,
   requireAuth,
+  Start,
   type MemberClock,
   type MemberCore,
   type MemberPorts,
@@ -18,11 +18,11 @@ import {
 import { SimpleTokens } from "../../src/state/auth/index.js";
 import { SimulatedEdge } from "./edge.js";
 import { joinPortsOf } from "./join-ports.js";
-import type { SimulatedMember } from "./member.js";
+import type { HostClock, SimulatedMember } from "./member.js";
 import { SimulatedPeers } from "./peers.js";
 import { RequireLeaderChecker } from "./require-leader.js";
 import { SimulatedStorage } from "./storage.js";
-import { Thread } from "./timeline.js";
+import { Thread, type Timeline } from "./timeline.js";
 
 /** Mean duration of a password job. */
 const jobMs = 10;
@@ -60,7 +60,7 @@ export class MemberProcess {
     this.applier = new Thread(timeline, this.failed);
     this.walWriter = new Thread(timeline, this.failed);
     this.flusher = new Thread(timeline, this.failed);
-    this.clock = clockOf(member, this.main);
+    this.clock = clockOf(member.clock, timeline, this.main);
     this.storage = new SimulatedStorage(this);
     (member.recovery === "rejoin" ? this.#rejoin() : this.#start()).catch(this.failed);
   }
@@ -92,8 +92,10 @@ export class MemberProcess {
 
   async #rejoin(): Promise<void> {
     this.edge.close();
-    const { memberId } = await planMember(joinPortsOf(this), { isRejoining: this.member.loss !== "volume" });
-    this.member.rejoinedAs(memberId);
+    const { loss, id } = this.member;
+    const directory =
+      loss === "volume" ? ({ kind: "empty", isRejoining: false } as const) : { kind: "lost" as const, memberId: id };
+    this.member.rejoinedAs((await new Start(joinPortsOf(this)).withoutData(directory)).memberId);
   }
 
   async #start(): Promise<void> {
@@ -143,11 +145,20 @@ export class MemberProcess {
       logger: silentLogger,
       limits: world.scenario.limits,
       leaseCheckpointMs: world.scenario.leaseCheckpointMs ?? 0,
-      fatal: (message) => world.fail("no fatal errors", `${member.name}: ${message}`),
+      fatal: (message, { error }) => this.#fatal(`${message}: ${String(error)}`),
       unblocked: () => this.dispatcher?.wake(),
       stateChanged: () => this.#stateChanged(),
       removed: () => member.onRemoved(),
     };
+  }
+
+  #fatal(text: string): void {
+    const { member } = this;
+    if (member.isRightlyRemoved(text)) return member.onRemoved();
+    if (member.mayKeepId && text.includes("already been bootstrapped"))
+      return this.main.run(0, () => member.exit(text));
+    // The caller may be a promise, whose rejection would be reported only after the run.
+    this.main.run(0, () => member.world.fail("no fatal errors", `${member.name}: ${text}`));
   }
 
   #startChecks(node: RaftNode): void {
@@ -183,7 +194,7 @@ export class MemberProcess {
   }
 }
 
-function clockOf({ clock, world: { timeline } }: SimulatedMember, thread: Thread): MemberClock {
+export function clockOf(clock: HostClock, timeline: Timeline, thread: Thread): MemberClock {
   const schedule = (delayMs: number, run: () => void, repeats: boolean): (() => void) => {
     const timer = thread.createTimer(() => {
       if (repeats) timer.start(delayMs);

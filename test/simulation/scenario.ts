@@ -287,6 +287,8 @@ export interface Scenario {
   readonly logBytesMax?: number | undefined;
   readonly limits: MemberLimits;
   readonly applyLimits?: ApplyLimits;
+  /** Mean duration of a fetch of records. If set, clients also list all keys. Otherwise a fetch completes at once. */
+  readonly fetchMs?: number;
   /** Capacity of the apply thread's mailbox. Default: unlimited. */
   readonly mailboxBytes?: number;
   /** Number of unflushed entries at which the backend is full. Default: unlimited. */

@@ -3,7 +3,7 @@ import { startCountingBranches, type Coverage } from "./branch-counter.js";
 
 const takeCoverage = process.argv.includes("--count-branches") ? await startCountingBranches() : null;
 const { generateScenario, longRun, shortRun } = await import("./generate-scenario.js");
-const { runScenario } = await import("./run-scenario.js");
+const { runHosts, runScenario } = await import("./run-scenario.js");
 
 /** Message from the runner to a worker. "finish" instead means that no seeds are left. */
 export interface SeedTask {
@@ -27,9 +27,9 @@ export interface SeedResult {
 
 async function runSeed(seed: number, isLong: boolean): Promise<SeedResult> {
   const cpuBefore = process.cpuUsage();
-  const { failure, simulatedMs, events, counts, faultCounts } = await runScenario(
-    generateScenario(seed, isLong ? longRun : shortRun),
-  );
+  const outcome = await runScenario(generateScenario(seed, isLong ? longRun : shortRun));
+  const { simulatedMs, events, counts, faultCounts } = outcome;
+  const failure = outcome.failure ?? (await runHosts(seed)).failure;
   const { user, system } = process.cpuUsage(cpuBefore);
   const reported = failure === null ? null : { kind: failure.kind, message: failure.message };
   return { seed, failure: reported, simulatedMs, cpuMs: (user + system) / 1000, events, counts, faultCounts };

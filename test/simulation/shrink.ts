@@ -18,6 +18,7 @@ const optionalSettings = [
   "unreachableOneIn",
   "flags",
   "authenticates",
+  "fetchMs",
   "relays",
   "probes",
   "healsQuorumFirst",

@@ -11,7 +11,7 @@ import { generateScenario, longRun, shortRun } from "./generate-scenario.js";
 import { unreachedModules } from "./module-reach.js";
 import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
 import { renderSvg } from "./render-svg.js";
-import { runScenario } from "./run-scenario.js";
+import { runHosts, runScenario } from "./run-scenario.js";
 import type { Scenario } from "./scenario.js";
 import { runSeeds, type SeedSummary } from "./seed-runner.js";
 import { shrink } from "./shrink.js";
@@ -129,6 +129,14 @@ async function runOne(scenario: Scenario, mayShrink: boolean): Promise<boolean> 
   return false;
 }
 
+/** Runs both simulations of a seed. If that of the hosts fails, prints what has happened. Returns whether both passed. */
+async function runSeed(seed: number, isLong: boolean, mayShrink: boolean): Promise<boolean> {
+  if (!(await runOne(generateScenario(seed, isLong ? longRun : shortRun), mayShrink))) return false;
+  const { failure, events } = await runHosts(seed);
+  if (failure !== null) print([...events, `FAILED seed ${seed} on hosts: ${failure.message}`].join("\n"));
+  return failure === null;
+}
+
 interface Options {
   readonly count: number;
   readonly first: number | null;
@@ -220,8 +228,7 @@ async function runMany({ count, first, isLong, workers, mayShrink, countsBranche
   for (const name of unreached) print(`FAILED: never reached: ${name}`);
   // Rerun the first failure of each kind.
   const kinds = new Map(summary.failures.toReversed().map((failure) => [failure.kind, failure]));
-  for (const { seed } of kinds.values())
-    await runOne(generateScenario(seed, isLong ? longRun : shortRun), mayShrink && !isLong);
+  for (const { seed } of kinds.values()) await runSeed(seed, isLong, mayShrink && !isLong);
   return summary.failures.length === 0 && unreached.length === 0;
 }
 
@@ -239,7 +246,7 @@ async function main(): Promise<boolean> {
   }
   if (seed === null) return runMany(options);
   print(`seed ${seed}, commit ${commit()}`);
-  return runOne(generateScenario(seed, isLong ? longRun : shortRun), mayShrink);
+  return runSeed(seed, isLong, mayShrink);
 }
 
 try {

@@ -15,6 +15,12 @@ const batchBytesMax = 4 << 20;
 const slowMs = 5;
 /** Interval at which a hung disk finds out whether it has been healed. */
 const hungPollMs = 500;
+/** Mean latencies of a read, of which each takes one. */
+const readsMs = [0.2, 0.2, 0.2, 2, 2, 20, 150];
+const readFaultOneIn = 12;
+
+const ioError = (operation: string): string =>
+  JSON.stringify({ name: "WalIoError", message: `wal: ${operation}: I/O error`, noSpace: false });
 
 /** A disk's current behavior. */
 export interface DiskBehavior {
@@ -39,7 +45,14 @@ export const maintenancePoints = ["duringCheckpoint", "afterCheckpoint", "during
 export type FaultPoint = (typeof writePoints | typeof installPoints | typeof maintenancePoints)[number];
 
 /** Effects of disk faults that are counted. */
-type DiskFaultEffect = "disk hung" | "sync slow" | "sync failed" | "write misdirected" | "torn write cut";
+type DiskFaultEffect =
+  | "disk hung"
+  | "sync slow"
+  | "sync failed"
+  | "write misdirected"
+  | "torn write cut"
+  | "read failed"
+  | "read misplaced";
 
 interface SimulatedWalDependencies {
   readonly disk: LogDisk;
@@ -53,6 +66,8 @@ interface SimulatedWalDependencies {
   /** Called on the writer thread after each successful sync. */
   readonly synced: (token: number) => void;
   readonly released: (index: number) => void;
+  /** Called when a read asks for an entry that the owner has released. */
+  readonly readsReleased: (index: number) => void;
   readonly noteFault: (what: DiskFaultEffect) => void;
 }
 
@@ -68,6 +83,7 @@ class SimulatedWal implements WalHandle {
   #busy = false;
   #durableToken = -1;
   #polledToken = -1;
+  #releasedIndex = 0;
   #isQuiet = false;
   #failed = false;
   /** Set while closing. Called once the queue is empty. */
@@ -178,7 +194,31 @@ class SimulatedWal implements WalHandle {
     owner.run(random.around(0.05), this.#onWake);
   }
 
+  /** A read may complete late, fail, or return the entries that follow the requested ones. */
+  read(first: number, last: number, term: number, bytes: number): Promise<Uint8Array> {
+    const { disk, owner, random, noteFault, readsReleased } = this.#dependencies;
+    if (first <= this.#releasedIndex) readsReleased(first);
+    return new Promise((resolve, reject) => {
+      owner.run(random.around(random.pick(readsMs)), () => {
+        const fault = random.oneIn(readFaultOneIn) ? random.pick(["read failed", "read misplaced"] as const) : null;
+        if (fault !== null) noteFault(fault);
+        const hasFailed = fault === "read failed" || first <= this.#releasedIndex;
+        const entries = hasFailed ? null : disk.readEntries(fault === null ? first : first + 1, last, term, bytes);
+        if (entries === null) reject(new Error(ioError("read")));
+        else resolve(new Uint8Array(Buffer.concat(entries.map((record) => record.bytes))));
+      });
+    });
+  }
+
+  heldBytes(): number {
+    return 0;
+  }
+
   release(index: number): void {
+    this.#releasedIndex = Math.max(
+      this.#releasedIndex,
+      Math.min(index, this.#dependencies.disk.durable.mark?.index ?? 0),
+    );
     this.#dependencies.released(index);
     this.#dependencies.disk.release(index);
   }
@@ -197,9 +237,7 @@ class SimulatedWal implements WalHandle {
   }
 
   failure(): string | null {
-    return this.#failed
-      ? JSON.stringify({ name: "WalIoError", message: "wal: sync: I/O error", noSpace: false })
-      : null;
+    return this.#failed ? ioError("sync") : null;
   }
 
   close(): Promise<void> {

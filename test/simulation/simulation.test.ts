@@ -4,13 +4,13 @@ import { execFile } from "node:child_process";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
+import { extendedTest, test, isLongRun } from "../../src/platform/base/test-tier.test-support.js";
 import { faultEffects } from "./fault-counts.js";
 import { unreachedModules } from "./module-reach.js";
 import { seedsToReachAll, unreachedBranches } from "./rare-branches.js";
 import { runSeeds, type SeedRun, type SeedSummary } from "./seed-runner.js";
 
-const seeds = Number(process.env["SIMULATION_SEEDS"] ?? (process.env["LONG"] === "1" ? seedsToReachAll.short : 180));
+const seeds = Number(process.env["SIMULATION_SEEDS"] ?? (isLongRun() ? seedsToReachAll.short : 180));
 /** A smaller number of seeds may not trigger every kind of fault. */
 const reachesAll = seeds >= seedsToReachAll.short;
 const basicSeeds = Math.min(seeds, 40);

@@ -7,25 +7,26 @@ import {
   ApplyClient,
   applySettings,
   encodeLogMetadata,
-  firstEntries,
   HistoryFile,
   LogLossError,
   memberPaths,
   pairIdBytes,
-  recordPeerSnapshot,
   ReplayedLog,
   restoreFromPeer,
+  Start,
   verifyWalMatchesBackend,
   type MemberStorage,
   type OpenSnapshot,
   type SnapshotDownloads,
+  type StateFiles,
   type StorageHooks,
 } from "../../src/server/index.js";
 import { confChangesIn, parseConfState } from "../../src/state/membership/index.js";
 import { Bucket, metaKey, smallBuckets, type MemoryBackend } from "../../src/storage/backend/index.js";
 import { Wal, type WalHandleFactory, type WalOptions } from "../../src/storage/wal/index.js";
 import { SimulatedApplyWorker } from "./apply-worker.js";
-import { methodPaths } from "./edge.js";
+import { applyMethods } from "./edge.js";
+import { joinPortsOf } from "./join-ports.js";
 import { leaseTtlMin } from "./oracle.js";
 import { SimulatedFile } from "./peers.js";
 import type { MemberProcess } from "./process.js";
@@ -56,12 +57,15 @@ export class SimulatedStorage {
     const isNew = !member.bootstrapped;
     const { wal, log, apply, ready } = await (isNew ? this.#create(hooks) : this.#recover(hooks));
     this.apply = apply;
+    const history = this.#historyOf(wal, log, ready.consistentIndex);
+    const start = await this.#decide({ log, ready, history });
     this.loadedIndex = ready.consistentIndex;
     member.world.checker.reached(member, ready.consistentIndex);
     this.#observe(wal, apply);
     return {
       isNew,
       identity: member.identity,
+      start,
       wal,
       log,
       apply,
@@ -69,8 +73,7 @@ export class SimulatedStorage {
       logBytesMax: member.world.scenario.logBytesMax,
       volumes: this.#volumes,
       volumeSpace: () => Promise.resolve({ volumeBytes, freeBytes: member.availableBytes }),
-      paths,
-      files: this.#files,
+      history,
       marks: member.marks,
       peerSnapshots: this.#snapshots,
       clientSnapshots: {
@@ -84,39 +87,45 @@ export class SimulatedStorage {
     };
   }
 
+  /** Takes the start decision. The world assigns each member its ID, so it must resume unless it has used that twice. */
+  async #decide({ log, ready, history }: Pick<MemberStorage, "log" | "ready" | "history">): Promise<Start> {
+    const { member } = this.#process;
+    const { identity, config, world, name } = member;
+    const start = new Start(joinPortsOf(this.#process));
+    const data = { ...identity, history, wasForced: false, isDismissed: false };
+    const outcome = await start.withData({ log, ready, learnersMax: config.maxLearners }, data, () => fail("forced"));
+    if (!("replaces" in outcome)) return start;
+    if (!member.mayKeepId) world.fail("a member with its data resumes", name);
+    member.rejoinedAs(outcome.memberId);
+    // The process has ended.
+    return new Promise(() => {});
+  }
+
+  #historyOf(wal: Wal, log: ReplayedLog, index: number): HistoryFile {
+    const options = { path: paths.historyFile, files: this.#files, walMetadata: wal.metadata, logger: silentLogger };
+    return new HistoryFile(options).load(log, index);
+  }
+
   async #recover(hooks: StorageHooks): Promise<Opened> {
     const { member } = this.#process;
     const log = new ReplayedLog();
-    let written = (): void => {};
-    const onDurable = (token: number): void => (member.loss === null ? hooks.durable(token) : written());
-    const wal = await Wal.open(this.#walOptions(onDurable), this.#walFactory());
+    const wal = await Wal.open(this.#walOptions(hooks), this.#walFactory());
     member.recovered();
     await wal.replay(log);
-    if (member.recovery === "repair") await this.#repair(wal, log, new Promise((resolve) => (written = resolve)));
+    if (member.recovery === "repair") await this.#repair(wal, log);
     const { client: apply, ready } = await this.#startApply(hooks, log.mark);
     verifyWalMatchesBackend({ paths }, log, ready);
     return { wal, log, apply, ready };
   }
 
-  /** `written` resolves when the next write to the WAL is durable. */
-  async #repair(wal: Wal, log: ReplayedLog, written: Promise<void>): Promise<void> {
+  async #repair(wal: Wal, log: ReplayedLog): Promise<void> {
     const { member, peers: network } = this.#process;
     const common = { config: member.config, identity: member.identity, logger: silentLogger };
-    const history = new HistoryFile({
-      ...common,
-      path: paths.historyFile,
-      files: this.#files,
-      walMetadata: wal.metadata,
-    });
-    history.load(log, log.hardState?.commit ?? 0);
+    const history = this.#historyOf(wal, log, log.hardState?.commit ?? 0);
     // No peer may ever confirm the history of a member that failed in its first seconds. If this attempt fails too, the
     // operator replaces it.
     if (history.identity.length === 0 && member.world.healed) member.loss = new LogLossError("deleted by the operator");
-    const restored = await restoreFromPeer({ ...common, network, history, downloads: this.#downloads }, log);
-    if (restored !== null) {
-      recordPeerSnapshot(wal, restored);
-      await written;
-    }
+    await restoreFromPeer({ ...common, network, history, downloads: this.#downloads }, log, wal);
     member.beginRepair();
   }
 
@@ -144,25 +153,19 @@ export class SimulatedStorage {
   /** Creates the backend and the WAL, and waits until a founder's bootstrap entries are durable. */
   async #create(hooks: StorageHooks): Promise<Opened> {
     const { member } = this.#process;
-    const log = new ReplayedLog();
+    const log = member.joins ? new ReplayedLog() : ReplayedLog.initial(member.world.founders);
     member.wipe();
     const { client: apply, ready } = await this.#startApply(hooks, { index: 0, term: 0 });
     const metadata = encodeLogMetadata({ identity: member.identity, pairId: Buffer.alloc(pairIdBytes, member.name) });
-    let bootstrapped = (): void => {};
-    const onDurable = (token: number): void => (member.bootstrapped ? hooks.durable(token) : bootstrapped());
-    const wal = await Wal.create(this.#walOptions(onDurable), metadata, this.#walFactory());
-    if (!member.joins) {
-      const first = firstEntries(member.world.founders);
-      log.entriesRecord(first);
-      log.hardStateRecord({ term: 1, vote: 0n, commit: first.lastIndex });
-      wal.append({ batches: log.batches, hardState: log.hardState, token: 0 });
-      await new Promise<void>((resolve) => (bootstrapped = resolve));
-    }
+    const wal = await Wal.create(this.#walOptions(hooks), metadata, this.#walFactory());
+    if (!member.joins)
+      await wal.write((token) => wal.append({ batches: log.batches, hardState: log.hardState, token }));
     member.bootstrapped = true;
     return { wal, log, apply, ready };
   }
 
-  #walOptions(onDurable: (token: number) => void): WalOptions {
+  #walOptions(hooks: StorageHooks): WalOptions {
+    const onDurable = (token: number): void => hooks.durable(token);
     return { dir: "", onDurable, onFatal: () => this.#process.member.exit("WAL disk failure") };
   }
 
@@ -179,6 +182,7 @@ export class SimulatedStorage {
       faultPoint: (point) => member.faultPoint(point),
       synced: (token) => peers.walSynced(token),
       noteFault: (what) => world.faultCounts.note(what),
+      readsReleased: (index) => world.checker.readsReleased(member, index),
       released: (index) => world.checker.released(member, index, member.backend.flushedIndex),
     });
   }
@@ -190,7 +194,7 @@ export class SimulatedStorage {
       ...member.identity,
       backendPath: "",
       snapshotDir: "",
-      methods: methodPaths,
+      methods: applyMethods,
       mark,
       alarmBoard,
       // Scenarios scale the election timeout, but not their leases.
@@ -254,7 +258,7 @@ export class SimulatedStorage {
     reserve: () => Promise.resolve(true),
   };
 
-  readonly #files: MemberStorage["files"] = {
+  readonly #files: StateFiles = {
     read: (path) => this.#process.member.files.get(path) ?? fail(systemError("ENOENT")),
     write: (path, content) => this.#write(2, () => this.#process.member.files.set(path, Buffer.from(content))),
   };
@@ -281,9 +285,9 @@ export class SimulatedStorage {
   }
 }
 
-function markOf(file: MemoryBackend): SnapshotMark {
+export function markOf(file: MemoryBackend): SnapshotMark {
   const confState = parseConfState(file.get(Bucket.Meta, metaKey.confState)!);
   return { index: file.consistentIndex, term: file.term, confState };
 }
 
-const systemError = (code: string): Error => Object.assign(new Error(code), { code });
+export const systemError = (code: string): Error => Object.assign(new Error(code), { code });

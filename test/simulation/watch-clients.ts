@@ -1,7 +1,7 @@
 /**
  * Simulated watch clients. Each has one stream with one watcher, and resumes from its last revision when the stream
  * breaks. Every response is checked against the oracle: each event in the range must arrive exactly once and in order,
- * revisions must not be split, and a progress notification must not skip any event.
+ * revisions must not be split, and no header after the creation may have the revision of an event that has not arrived.
  */
 import {
   decodeWatchResponse,
@@ -78,6 +78,8 @@ class WatchClient {
   #watchId = noWatchId;
   #created = false;
   #cancelled = false;
+  /** Whether the member has reported a compaction on the current stream. */
+  #isCompacted = false;
   /**
    * Lowest revision that the next event may have. 0 until the creation response, for a watch that starts at the current
    * revision.
@@ -116,7 +118,7 @@ class WatchClient {
     const at = memberFor(this.#world, this.#spec.member + this.resumed);
     if (at === null) return this.#reconnect();
     const readMs = (): number => (this.#world.healed ? 0 : this.#spec.slowMs);
-    this.#created = false;
+    this.#created = this.#isCompacted = false;
     const stream = new StreamCall(
       this.#world,
       at,
@@ -195,7 +197,9 @@ class WatchClient {
     if (response.events.length === 0) return this.#progress(revision, from);
     for (const event of response.events) this.#event(event, from);
     const last = response.events.at(-1)!.kv!.modRevision;
+    this.#checkHeader(revision, from);
     if (response.fragment) return;
+    if (revision < last) this.#fail(from, `received an event of ${last} under the header revision ${revision}`);
     if (this.#nextExpected()?.revision === last) this.#fail(from, "received an incomplete revision");
     this.#nextRevision = last + 1;
   }
@@ -208,7 +212,9 @@ class WatchClient {
     if (this.#nextRevision === 0) this.#nextRevision = revision + 1;
   }
 
-  #wasCancelled({ compactRevision }: WatchResponse, from: string): void {
+  #wasCancelled({ header, compactRevision }: WatchResponse, from: string): void {
+    if (compactRevision === 0 && !this.#isCompacted) this.#checkHeader(header?.revision ?? 0, from);
+    this.#isCompacted = compactRevision !== 0;
     if (this.#cancelled) return;
     const { oracle } = this.#world.checker;
     if (compactRevision === 0 || compactRevision > oracle.compactRevision || this.#nextRevision > compactRevision)
@@ -221,11 +227,14 @@ class WatchClient {
 
   #progress(revision: number, from: string): void {
     this.progressed++;
-    const missing = this.#nextExpected();
-    if (missing !== null && missing.revision <= revision) {
-      this.#fail(from, `progress to ${revision} before ${missing.formatted.slice(0, 80)}`);
-    }
+    this.#checkHeader(revision, from);
     this.#nextRevision = Math.max(this.#nextRevision, revision + 1);
+  }
+
+  #checkHeader(revision: number, from: string): void {
+    const missing = this.#nextExpected();
+    if (missing !== null && missing.revision <= revision)
+      this.#fail(from, `progress to ${revision} before ${missing.formatted.slice(0, 80)}`);
   }
 
   #event(event: Event, from: string): void {

@@ -5,7 +5,13 @@
  */
 import { EntryType } from "../../src/platform/base/index.js";
 import { makeConfig, type Config, type OptionName } from "../../src/platform/config/index.js";
-import { clusterIdOf, memberIdOf, replacementOf, type Member } from "../../src/state/membership/index.js";
+import {
+  clusterIdOf,
+  diskAlarmIdOf,
+  memberIdOf,
+  replacementOf,
+  type Member,
+} from "../../src/state/membership/index.js";
 import { AlarmType, type AlarmRequest } from "../../src/proto/index.js";
 import type { Message, Outcome as RaftOutcome } from "../../src/raft/index.js";
 import { requestTimeoutMs } from "../../src/server/index.js";
@@ -21,6 +27,7 @@ import { FaultCounts } from "./fault-counts.js";
 import { checkKvHistory, describeCall, type KvCall } from "./kv-model.js";
 import { LeaseChecks } from "./lease-checks.js";
 import { LeaseClients } from "./lease-clients.js";
+import { ListClients } from "./list-clients.js";
 import type { Call } from "./linearizability.js";
 import { healthyDisk, SimulatedMember } from "./member.js";
 import { Network } from "./network.js";
@@ -186,7 +193,7 @@ export class World {
 
   /** Checks that an alarm has a cause: the member's quota, or full disks in every quorum. */
   #checkAlarm({ alarm, memberID }: AlarmRequest): void {
-    const { name, hadQuota } = this.memberOf(memberID)!;
+    const { name, hadQuota } = this.memberOf(memberID) ?? this.memberOf(diskAlarmIdOf(memberID))!;
     const hasSpace = !hadQuota && this.checker.hasAlwaysBeenQuorum((id) => this.memberOf(id)?.hasBeenFull !== true);
     if (alarm !== AlarmType.NOSPACE || hasSpace) this.fail("no false alarm", `alarm ${alarm} for ${name}`);
     this.faultCounts.note("NOSPACE raised");
@@ -243,6 +250,7 @@ export class World {
     this.watchClients.schedule(watches);
     scheduleTenantCalls(this, tenantCalls);
     if (this.scenario.authenticates === true) new AuthClients(this).start();
+    if (this.scenario.fetchMs !== undefined) new ListClients(this).start();
     this.faults.schedule();
     await this.#until(this.scenario.durationMs, () => false);
     this.faults.end();
@@ -335,9 +343,7 @@ export class World {
       member.disk.flipBit(this.diskRandom);
       await this.#until(this.timeline.now + 10 * startedMs, () => false);
       member.restartAfter(0);
-      member.loss = "volume";
-      // Without this flag, a member that the cluster does not list as started would pass for a founder that starts late.
-      if (member.publishedIndex === null) member.config = { ...member.config, waitForPeers: true };
+      member.loseVolume();
     }
     const isSettled = ({ current }: SimulatedMember): boolean => {
       const { membership } = this.checker;
@@ -523,6 +529,8 @@ function configOf(scenario: Scenario): Config {
     ["election-timeout", scenario.electionMs],
     ["initial-cluster-token", "simulation"],
     ["initial-cluster-state", "existing"],
+    // Without probes, no member would learn the ID of the lineage.
+    ["divergence-check", scenario.probes === true],
     ["pre-vote", scenario.preVote],
     ["auto-withdraw", scenario.autoWithdraw ?? true],
     ["strict-reconfig-check", scenario.strict ?? true],

@@ -1,11 +1,12 @@
 /** Detects a hang as the absence of progress. Elapsed time alone is never a failure. */
 import { patience } from "../support/until.js";
+import { isLongRun } from "../../src/platform/base/test-tier.test-support.js";
 
 /**
  * Seconds without output or a test result after which a test file counts as hung. Waits within tests time out
  * sooner, and report what they waited for.
  */
-export const stallSecondsMax = (process.env["LONG"] === "1" ? 30 : 15) * 60 * patience;
+export const stallSecondsMax = (isLongRun() ? 30 : 15) * 60 * patience;
 
 export class StallTimer {
   readonly #timer: NodeJS.Timeout;

@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { packageRoot } from "../../src/platform/base/index.js";
 import type { Tier } from "../../src/platform/base/test-tier.test-support.js";
 import { hasTestsOf, needsLong, runsOnBundledNode } from "./tiers.js";
+import { isLongRun } from "../../src/platform/base/test-tier.test-support.js";
 
 interface Common {
   readonly name: string;
@@ -128,7 +129,7 @@ const node = (
 });
 
 /** The model checker takes a minute to build. */
-const checksModel = process.env["LONG"] === "1";
+const checksModel = isLongRun();
 
 /** Uses the release profile, whose macros and C libraries are already compiled. */
 const clippy = cargo(

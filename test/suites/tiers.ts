@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { packageRoot } from "../../src/platform/base/index.js";
 import type { Tier } from "../../src/platform/base/test-tier.test-support.js";
+import { isLongRun } from "../../src/platform/base/test-tier.test-support.js";
 
 const inDirectory = (directory: string, names: readonly string[]): string[] =>
   names.map((name) => `${directory}/${name}`);
@@ -56,6 +57,7 @@ export const extendedFiles: readonly string[] = [
     "lock-election",
     "metrics",
     "numeric-flags",
+    "read-memory",
     "options",
     "own-etcdctl",
     "own-etcdutl",
@@ -83,9 +85,9 @@ export const extendedFiles: readonly string[] = [
   "test/e2e/library/package",
   "test/e2e/patroni/switchover",
   "test/e2e/data-dir/exfat",
-  "test/e2e/cluster/bundled-node",
+  ...inDirectory("test/e2e/cluster", ["bundled-node", "kubernetes-page"]),
   // Chromium, and Kubernetes' Go libraries.
-  ...inDirectory("test/e2e/console", ["kubernetes", "page", "story"]),
+  ...inDirectory("test/e2e/console", ["apiserver", "kubernetes", "page", "story", "writes"]),
   // The artifacts of a release, which need Debian's tools and downloads.
   ...inDirectory("test/e2e/release", [
     "archive",
@@ -103,7 +105,6 @@ export const extendedFiles: readonly string[] = [
   ...inDirectory("test/e2e", [
     "bench-endpoints",
     "bench-endpoints-secure",
-    "bench-kubernetes",
     "bench-large-store",
     "bench-report",
     "bench-scenarios",
@@ -187,8 +188,9 @@ export const longFiles: readonly string[] = [
   ...inDirectory("test/e2e/native", ["fuzz", "sanitizers"]),
   // Kubernetes and monitoring: apiserver and metrics.
   ...inDirectory("test/e2e", ["alerts", "kubernetes-incidents", "kubernetes-namespace", "kubernetes-split"]),
+  "test/e2e/cluster/kubernetes-page",
   // Tools: own-etcdctl, console/page, tools/doctor-member and tools/revert.
-  ...inDirectory("test/e2e", ["console/story", "doctor/advice", "etcdctl-long"]),
+  ...inDirectory("test/e2e", ["console/apiserver", "console/story", "doctor/advice", "etcdctl-long"]),
   ...inDirectory("test/e2e/tools", ["doctor-cluster", "errors", "revert-deleted", "revert-model"]),
   // Installation: npm-start and library/test-server.
   ...inDirectory("test/e2e", ["install", "library/package"]),
@@ -196,7 +198,6 @@ export const longFiles: readonly string[] = [
   ...inDirectory("test/e2e", [
     "bench-endpoints",
     "bench-endpoints-secure",
-    "bench-kubernetes",
     "bench-large-store",
     "bench-report",
     "bench-scenarios",
@@ -251,13 +252,13 @@ const nameOf = (file: string): string => relative(join(packageRoot(), "dist"), f
 export function runsOnBundledNode(file: string): boolean {
   if (!bundledNodeFiles.some((name) => `${nameOf(file)}/`.startsWith(`${name}/`))) return false;
   // Without LONG=1, a file that the basic tier has run in full is not repeated.
-  return process.env["LONG"] === "1" || hasTestsOf("extended", file);
+  return isLongRun() || hasTestsOf("extended", file);
 }
 
 /** Returns whether `tier` leaves out the compiled file, because LONG=1 is not set. */
 export function needsLong(tier: Tier, file: string): boolean {
   const names = tier === "basic" ? longFiles : [...longFiles, ...longExtendedFiles];
-  return process.env["LONG"] !== "1" && names.includes(nameOf(file));
+  return !isLongRun() && names.includes(nameOf(file));
 }
 
 /** Returns whether the compiled test file has tests of both tiers. Each tier then loads it, and runs its own. */

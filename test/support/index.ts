@@ -23,7 +23,7 @@ export {
   type CacheResult,
   type EtcdBinaries,
 } from "./etcd-cache.js";
-export { extendedTest, test } from "../../src/platform/base/test-tier.test-support.js";
+export { extendedTest, isLongRun, skipUnlessLong, test } from "../../src/platform/base/test-tier.test-support.js";
 export { etcdTest, testWithBoth } from "./etcd-test.js";
 export { callAt, callOn, putWithLease } from "./call.js";
 export { canMockLimits, MemoryCgroup, withMockLimits } from "./cgroup.js";

@@ -47,8 +47,8 @@ export async function etcdRelease(version: string): Promise<CacheResult> {
   return { kind: "ready", binaries: { etcd, etcdctl, etcdutl: etcdctl } };
 }
 
-/** The last commit that stored the database in `member/db`. */
-export const previousRelease = "e226809";
+/** The release of etcd-ts from which a cluster can roll. Stored fixtures cover the formats of all releases. */
+export const previousRelease = "6b2ddb57";
 
 /** Cargo settings for a short build. Only the behavior of the previous release matters, not its speed. */
 const unoptimized = {
@@ -57,13 +57,13 @@ const unoptimized = {
   CARGO_PROFILE_RELEASE_DEBUG: "0",
 };
 
-/** Builds a commit from this repository's history and returns its `etcd`, or null if the clone lacks that commit. */
-export async function previousServer(commit = previousRelease): Promise<string | null> {
-  requireExtendedTier(`a build of ${commit}`);
-  if (!(await succeeds("git", ["cat-file", "-e", `${commit}^{commit}`]))) return null;
-  const tree = await cached(`etcd-ts-${commit}`, async (directory) => {
+/** Builds the previous release from this repository's history and returns its `etcd`, or null if the clone lacks that commit. */
+export async function previousServer(): Promise<string | null> {
+  requireExtendedTier(`a build of ${previousRelease}`);
+  if (!(await succeeds("git", ["cat-file", "-e", `${previousRelease}^{commit}`]))) return null;
+  const tree = await cached(`etcd-ts-${previousRelease}`, async (directory) => {
     await mkdir(directory);
-    await run("git", ["archive", "--output", join(directory, "source.tar"), commit], { cwd: packageRoot });
+    await run("git", ["archive", "--output", join(directory, "source.tar"), previousRelease], { cwd: packageRoot });
     await run("tar", ["-xf", "source.tar"], { cwd: directory });
     const target = join(directory, "native", "target");
     const env = { ...npmEnvironment(), ...unoptimized, CARGO_TARGET_DIR: target };

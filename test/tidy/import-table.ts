@@ -134,13 +134,15 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
   "client/library": { dirs: ["proto", "proto/errors", "client/core", "client/concurrency"] },
   // tls: generating certificates.
   testing: { dirs: ["client/library", "platform/tls"] },
-  "tools/cli": { dirs: [] },
+  "tools/cli": { dirs: [], packages: ["string-width"] },
   "tools/tuning": { dirs: [], pure: true },
   "tools/kubernetes": { dirs: ["proto"] },
   "tools/bulk": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/kubernetes"] },
   "tools/usage": { dirs: ["proto", "proto/errors", "client"] },
   // cli: keys in findings are escaped as in other output.
-  "tools/doctor": { dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/tuning", "tools/usage"] },
+  "tools/doctor": {
+    dirs: ["proto", "proto/errors", "client", "tools/cli", "tools/kubernetes", "tools/tuning", "tools/usage"],
+  },
   "tools/statefulset": { dirs: ["proto", "client", "tools/cli"] },
   "tools/console": {
     dirs: [
@@ -150,6 +152,7 @@ export const importTable: Readonly<Record<string, DirectoryRule>> = {
       "client/library",
       "tools/bulk",
       "tools/kubernetes",
+      "tools/tuning",
       "tools/usage",
       "tools/doctor",
     ],

@@ -3,12 +3,13 @@ import type { Tree } from "./tree.js";
 
 /** Pages and sections that their own tests compare without naming them as `[page, heading]`. */
 const checkedElsewhere: Readonly<Record<string, string>> = {
-  "containment.md": "test/e2e/containment.test.ts",
   "doctor.md#After an accidental delete": "test/e2e/tools/doctor-member.test.ts",
   "doctor.md#Check a cluster": "test/e2e/tools/doctor-member.test.ts",
   "load-testing.md#Read the report": "test/e2e/bench-report.test.ts",
   "load-testing.md#Tune": "test/e2e/bench-report.test.ts",
-  "revert-namespace.md": "test/e2e/kubernetes-namespace.test.ts",
+  "maintenance.md#Lift a restriction": "test/e2e/containment.test.ts",
+  "maintenance.md#What clients see": "test/e2e/containment.test.ts",
+  "revert.md#Restore the namespace": "test/e2e/kubernetes-namespace.test.ts",
   "revert.md": "test/e2e/tools/revert-page.test.ts",
   "tour.md": "test/e2e/cluster/tour-page.test.ts",
   "withdrawal.md#Drain a member": "test/e2e/cluster/withdrawn-clients.test.ts",
@@ -17,16 +18,15 @@ const checkedElsewhere: Readonly<Record<string, string>> = {
 
 /** Sections whose output no test compares with the page, each with the reason. */
 const unchecked: Readonly<Record<string, string>> = {
-  "console.md#Web console": "The command runs until it is interrupted.",
-  "divergence.md#Symptoms": "It is an excerpt, and needs two members that have lost their volumes together.",
-  "doctor.md#Find what fills the database": "Estimates appear only for thousands of keys and revisions.",
+  "doctor.md#Web console": "The command runs until it is interrupted.",
+  "corruption.md#Symptoms": "It is an excerpt, and needs two members that have lost their volumes together.",
+  "doctor.md#Find what fills the database": "It needs thousands of keys. du.test.ts checks the same tables.",
   "doctor.md#Find who causes the load": "The rows depend on the load during the sample.",
-  "kubeadm.md#Switch to etcd-ts": "Only a real kubelet can run the commands.",
+  "kubernetes.md#Switch to etcd-ts": "Only a real kubelet can run the commands.",
   "load-testing.md#Check a disk": "The verdict and the advice depend on the disk, and take seconds to measure.",
   "operation.md#Add a member": "The command writes to a file, of which the page's test uses only the member list.",
   "operation.md#Remove a member": "The page's test retries the command, and keeps no output.",
-  "operation.md#Run a three-member cluster": "The table leaves out columns to fit the page.",
-  "proxies.md#gRPC proxy": "It is the output of a plain get, which tour.md also shows.",
+  "clients.md#gRPC proxy": "It is the output of a plain get, which tour.md also shows.",
 };
 
 /** Returns the sections of the manual that have a `text` or `console` block, as `page#heading`. */

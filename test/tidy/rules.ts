@@ -148,6 +148,11 @@ const testSettings: readonly (readonly [pattern: RegExp, owner: string, advice: 
     "reads SEED: call chooseSeed",
   ],
   [
+    /process\.env(\["LONG"\]|\.LONG\b)|\bLONG\b[^{}]*\} = process\.env/,
+    "src/platform/base/test-tier.test-support.ts",
+    "reads LONG: use skipUnlessLong or isLongRun",
+  ],
+  [
     /packageRoot(\(\))?, "dist(", "|\/)bin\b|includes\("\/dist\//,
     "test/support/programs.ts",
     "names dist/bin: use ourBinaries",

@@ -1,6 +1,5 @@
 /** The parts of docs/benchmarks.md. Each is one table of selected results, and all together take under an hour. */
 import { compare, type Report } from "../compare.js";
-import { moveBytes, type MovedBytes } from "../move-bytes.js";
 import type { BenchOptions } from "../options.js";
 import { formatNumber, formatRatios } from "../report.js";
 import { median, ratiosOf } from "../statistics.js";
@@ -14,8 +13,6 @@ interface Settings {
   readonly members: number;
   readonly runsMax: number;
   readonly conditions?: Partial<BenchOptions>;
-  /** Adds a column for members that only move the bytes. */
-  readonly hasBytesOnly?: boolean;
 }
 
 /** Formats a value with three significant digits, or as a whole number if it has more. */
@@ -29,22 +26,12 @@ function rowOf({ readings }: Report, [label, name, result]: Figure): string[] {
   return [label, ...medians, formatRatios(ratiosOf(ours, etcd))];
 }
 
-async function bytesOnlyColumn(figures: readonly Figure[], options: BenchOptions): Promise<string[]> {
-  const runs = new Map<string, MovedBytes[]>();
-  for (const [, name] of figures) if (!runs.has(name)) runs.set(name, await moveBytes(name, options));
-  const cells = figures.map(([, name, result]) =>
-    formatValue(median(runs.get(name)!.map((run) => run[result] ?? Number.NaN))),
-  );
-  return ["bytes only", ...cells];
-}
-
 function overview(name: string, settings: Settings, figures: readonly Figure[]): Part {
-  const { title, members, runsMax, conditions, hasBytesOnly = false } = settings;
-  const selection = { members, only: figures.map(([, each]) => each), omitsLowerBounds: true };
+  const { title, members, runsMax, conditions } = settings;
+  const selection = { members, only: figures.map(([, each]) => each) };
   const measure: Part["measure"] = async (options) => {
     const report = await compare({ ...options, ...conditions }, [selection]);
     const rows = [[title, "etcd-ts", "etcd", "ratio"], ...figures.map((figure) => rowOf(report, figure))];
-    if (hasBytesOnly) (await bytesOnlyColumn(figures, options)).forEach((cell, i) => rows[i]!.push(cell));
     return { tables: [rows], noiseWarning: report.noiseWarning };
   };
   return { name, runsMax, measure };
@@ -76,7 +63,7 @@ const roundTrip = (peerRttMs: number): Part =>
   );
 
 export const overviewParts: readonly Part[] = [
-  overview("small-values", { title: "3 members, values of 256 bytes", members: 3, runsMax: 3, hasBytesOnly: true }, [
+  overview("small-values", { title: "3 members, values of 256 bytes", members: 3, runsMax: 3 }, [
     ...ordinaryPuts,
     ["2,000 puts/s: p50, ms", "put-2k", "p50"],
     ["2,000 puts/s: CPU per put, µs", "put-2k", "cpu"],
@@ -85,7 +72,7 @@ export const overviewParts: readonly Part[] = [
     saturatedPuts,
     saturatedGets,
   ]),
-  overview("value-sizes", { title: "3 members, clientv3, 32 in flight", members: 3, runsMax: 3, hasBytesOnly: true }, [
+  overview("value-sizes", { title: "3 members, clientv3, 32 in flight", members: 3, runsMax: 3 }, [
     ...valueSizeFigures("10 KB", "value-10kb"),
     ...valueSizeFigures("100 KB", "value-100kb"),
     ["100 KB: anonymous memory of a member, MiB", "value-100kb", "memory"],
@@ -93,7 +80,7 @@ export const overviewParts: readonly Part[] = [
   ]),
   overview(
     "apiserver",
-    { title: "3 members, kube-apiserver, 100 updates/s of 6 KB", members: 3, runsMax: 3, hasBytesOnly: true },
+    { title: "3 members, kube-apiserver, 100 updates/s of 6 KB", members: 3, runsMax: 3 },
     apiserverFigures,
   ),
   overview(
@@ -101,19 +88,6 @@ export const overviewParts: readonly Part[] = [
     { title: "3 members, kube-apiserver with mutual TLS", members: 3, runsMax: 1, conditions: { mutualTls: true } },
     apiserverFigures,
   ),
-  overview(
-    "small-kubernetes",
-    { title: "1 member, replayed Kubernetes load", members: 1, runsMax: 3 },
-    ["1,000", "2,000", "3,000"].map((nodes) => [
-      `${nodes} nodes: write p99, ms`,
-      "kubernetes-small",
-      `p99At${nodes.replace(",", "")}`,
-    ]),
-  ),
-  overview("kubernetes-minutes", { title: "1 member, replayed load of 1,000 nodes", members: 1, runsMax: 1 }, [
-    ["first minute: write p99, ms", "kubernetes-minutes", "first"],
-    ["second minute: write p99, ms", "kubernetes-minutes", "second"],
-  ]),
   overview("recovery", { title: "3 members, recovery", members: 3, runsMax: 1 }, [
     ["the leader is killed: outage, ms", "failover-kill", "outage"],
     ["the leader is paused: outage, ms", "failover-pause", "outage"],

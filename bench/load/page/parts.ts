@@ -1,7 +1,6 @@
 /** The parts of --page that print all their results, and run only with --all or --only. */
 import { clientTables } from "../../client/tables.js";
 import { compare, type Report } from "../compare.js";
-import { emptyPipelineTables } from "../empty-pipeline/index.js";
 import type { BenchOptions } from "../options.js";
 import type { Selection } from "../selection.js";
 import { chartScenarios, sickMemberRows } from "../sick-members/index.js";
@@ -55,11 +54,6 @@ export const detailedParts: readonly Part[] = [
   },
   comparison("offered-load", [cluster("offered-load")]),
   comparison("stages", [server("stages"), cluster("stages")]),
-  {
-    name: "empty-pipeline",
-    runsMax: Infinity,
-    measure: async (options) => ({ tables: await emptyPipelineTables(options), noiseWarning: null }),
-  },
   { ...comparison("watchers", [cluster("put-200-watched"), server("watch-delay")]), runsMax: Infinity },
   mainLoads("mutual-tls", { mutualTls: true }),
   { ...comparison("idle-tls", [cluster("idle")], { mutualTls: true, idleMs: 45_000 }), runsMax: Infinity },
@@ -88,7 +82,6 @@ export const detailedParts: readonly Part[] = [
   comparison("access", [server("tls-puts", "tls-connect", "auth-calls", "auth-logins")]),
   comparison("maintenance", [server("watch-fanout", "lease-calls", "hash", "compaction", "snapshot")]),
   comparison("ranges", [server("list-10000", "beside-lists", "watch-history")]),
-  comparison("kubernetes", [server("kubernetes")]),
   feature("compression", 3, compressionRows),
   feature("features", 5, featureRows),
   feature("auto-maintenance", 5, autoMaintenanceRows),

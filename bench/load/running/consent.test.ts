@@ -33,5 +33,5 @@ test("requires --yes without a terminal, and still prints the warning", async ()
   await assert.rejects(confirmLoad(1, false, terminal("y\n", false)), /--yes/);
   const agreed = terminal("", false);
   assert.equal(await confirmLoad(1, true, agreed), true);
-  assert.match(agreed.written(), /holds 1 keys/);
+  assert.match(agreed.written(), /holds 1 key /);
 });

@@ -1,6 +1,7 @@
 /** Asks for confirmation before loading a cluster that holds other data. */
 import { createInterface } from "node:readline/promises";
 import type { Readable, Writable } from "node:stream";
+import { keysText } from "./own-keys.js";
 
 interface Terminal {
   readonly input: Readable & { readonly isTTY?: boolean };
@@ -20,7 +21,7 @@ export async function confirmLoad(
   output.write(
     (otherKeys === null
       ? "This cluster may hold other data: the user is not permitted to read all keys.\n"
-      : `This cluster holds ${otherKeys.toLocaleString("en-US")} keys that the benchmark did not write.\n`) +
+      : `This cluster holds ${keysText(otherKeys)} that the benchmark did not write.\n`) +
       "The load will slow down its other clients, and the benchmark's history stays in the database until the next compaction.\n",
   );
   if (isConfirmed) return true;

@@ -26,6 +26,7 @@ const reading = (host: string, overrides: Partial<MemberReading>): MemberReading
     isLeader: false,
     version: "3.7.4",
     dbBytes: 0,
+    term: 1,
     usedBytes: 0,
     quotaBytes: 0,
   },
@@ -41,13 +42,12 @@ const reading = (host: string, overrides: Partial<MemberReading>): MemberReading
 });
 
 test("evaluates each budget on the slowest member, and omits those without measurements", () => {
-  const slow = reading("b", { fsyncs: uniformHistogram(10, 0.05), roundTrips: uniformHistogram(0, 0) });
+  const slow = reading("b", { commits: uniformHistogram(10, 0.05), roundTrips: uniformHistogram(0, 0) });
   const budgets = budgetsOf([reading("a", { roundTrips: uniformHistogram(0, 0) }), slow], Number.NaN);
   assert.deepEqual(
     budgets.map(({ what, met }) => [what.split(",")[0], met]),
     [
-      ["WAL fsync", false],
-      ["backend commit", true],
+      ["backend commit", false],
       ["leader changes during the load", true],
     ],
   );

@@ -1,7 +1,6 @@
 /**
  * Interprets the results for an existing cluster: which latency budgets its machines meet, and where the bottleneck is.
  */
-import { syncBudgetMs } from "../../../src/tools/tuning/index.js";
 import { meanMs, quantile, type Histogram } from "../metrics.js";
 import { leaderChangesOf, type MemberReading } from "./monitor.js";
 
@@ -17,7 +16,7 @@ const worstMs = (readings: readonly MemberReading[], pick: (reading: MemberReadi
   1000 * Math.max(...readings.map((reading) => quantile(pick(reading), 0.99)).filter((value) => !Number.isNaN(value)));
 
 /**
- * Evaluates the latency budgets. The first two are the disk requirements in etcd's documentation. Round trips must be
+ * Evaluates the latency budgets. The first is a disk requirement in etcd's documentation. Round trips must be
  * shorter than the default --heartbeat-interval, and etcd logs a request that takes over 100 ms as slow.
  */
 export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number): Budget[] {
@@ -25,11 +24,6 @@ export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number):
     Number.isFinite(value) ? [{ what, value, max, unit, met: value <= max }] : [];
   const changes = leaderChangesOf(readings);
   return [
-    ...budget(
-      "WAL fsync, p99 of the slowest member",
-      worstMs(readings, ({ fsyncs }) => fsyncs),
-      syncBudgetMs.general,
-    ),
     ...budget(
       "backend commit, p99 of the slowest member",
       worstMs(readings, ({ commits }) => commits),
@@ -66,7 +60,10 @@ export function latencyBottleneck(
   readings: readonly MemberReading[],
   { putMeanMs, roundTripMs }: { readonly putMeanMs: number; readonly roundTripMs: number },
 ): Diagnosis {
-  const syncsMs = readings.map(({ fsyncs, walWrites }) => meanMs(walWrites) + meanMs(fsyncs)).sort((a, b) => a - b);
+  // The time of a sync includes the write on etcd-ts, but not on etcd, where one of the two dominates.
+  const syncsMs = readings
+    .map(({ fsyncs, walWrites }) => Math.max(meanMs(walWrites), meanMs(fsyncs)))
+    .sort((a, b) => a - b);
   const disk = Math.min(putMeanMs, syncsMs[syncsMs.length >> 1]!);
   const network = Math.min(putMeanMs - disk, roundTripMs);
   return largest({ disk, network, CPU: putMeanMs - disk - network });

@@ -1,5 +1,5 @@
 /** The report as one HTML page without scripts or external resources. The page embeds its run, for --compare. */
-import { readFileSync } from "node:fs";
+import { appendFileSync, existsSync, readFileSync, rmSync } from "node:fs";
 import { syncBudgetMs } from "../../../src/tools/tuning/index.js";
 import { barPanel, escapeText, latencyPanel, percentilePanel, svgDocument, type Points, type Series } from "../plot.js";
 import type { Rows } from "../report.js";
@@ -28,26 +28,32 @@ h2 { margin-top: 2.5rem; border-bottom: 1px solid #ccc }
 .table { overflow-x: auto; margin: 1rem 0 }
 table { border-collapse: collapse; font-variant-numeric: tabular-nums; white-space: nowrap }
 th, td { padding: .2rem .7rem; text-align: right; border-bottom: 1px solid #e4e4e4 }
+th { white-space: normal; vertical-align: bottom }
 tr > :first-child { text-align: left; padding-left: 0 }
-strong { color: #b3261e }
+strong, strong a { color: #b3261e }
+.verdict { font-size: 1.25rem }
+li { margin: .5rem 0 }
+li:target { background: #fff4d6 }
 dt { font: bold 1em ui-monospace, monospace; margin-top: .8rem }
 pre { background: #f4f4f4; padding: .7rem; white-space: pre-wrap; overflow-wrap: anywhere }
 .charts { display: grid; grid-template-columns: repeat(auto-fill, minmax(min(100%, 26rem), 1fr)) }`;
 
-const element = (name: string, text: string): string => `<${name}>${escapeText(text)}</${name}>`;
-const paragraph = (text: string): string => element("p", text);
+export const element = (name: string, text: string): string => `<${name}>${escapeText(text)}</${name}>`;
+export const paragraph = (text: string): string => element("p", text);
 
-function htmlTable([head, ...rows]: Rows): string {
-  const cell = (text: string): string =>
-    text === "not met" ? `<td>${element("strong", text)}</td>` : element("td", text);
+const statusHtml = (text: string): string =>
+  text === "not met" || text === "slow" ? element("strong", text) : escapeText(text);
+
+export function htmlTable([head, ...rows]: Rows, cellHtml = statusHtml): string {
+  const cell = (text: string): string => `<td>${cellHtml(text)}</td>`;
   const lines = [head!.map((text) => element("th", text)), ...rows.map((row) => row.map(cell))];
   return `<div class="table" tabindex="0"><table>${lines.map((cells) => `<tr>${cells.join("")}</tr>`).join("\n")}</table></div>`;
 }
 
-const chart = (label: string, panel: string): string =>
+export const chart = (label: string, panel: string): string =>
   `<div role="img" aria-label="${escapeText(label)}">${svgDocument([panel], "")}</div>`;
 
-const chartGrid = (charts: readonly string[]): string =>
+export const chartGrid = (charts: readonly string[]): string =>
   charts.length === 0
     ? paragraph("The selected scenarios do not measure this.")
     : `<div class="charts">${charts.join("")}</div>`;
@@ -64,8 +70,7 @@ function rateCharts(runs: readonly Run[]): string[] {
     );
     if (series[0]!.points.length === 0) return [];
     const title = `put ${percentile}`;
-    const labelStep = series.some(({ points }) => points.length > 5) ? 2 : 1;
-    return chart(`${title} against rate`, latencyPanel(title, series, "offered puts per second", labelStep));
+    return chart(`${title} against rate`, latencyPanel(title, series, "offered puts per second"));
   });
 }
 
@@ -108,6 +113,7 @@ function conditionRows(runs: readonly Run[]): Rows {
   return [
     ["condition", ...runNames.slice(0, runs.length)],
     ["time, UTC", ...runs.map(({ time }) => time.slice(0, 16).replace("T", " "))],
+    ["server", ...runs.map(({ members }) => [...new Set(members.map(({ server }) => server))].join(", ") || "unknown")],
     ["value size, bytes", ...runs.map(({ valueBytes }) => String(valueBytes))],
     ...flags.map((flag) => [`--${flag}`, ...settings.map((each) => String(each.get(flag) ?? "unknown"))]),
   ];
@@ -134,6 +140,10 @@ export function reportHtml(run: Run, earlier?: Run): string {
     htmlTable(memberRows(run.members)),
     htmlTable(conditionRows(runs)),
   ];
+  return htmlPage(body, `${dataTag}${JSON.stringify(run).replaceAll("<", "\\u003c")}</script>\n`);
+}
+
+export function htmlPage(body: readonly string[], data = ""): string {
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -144,9 +154,15 @@ export function reportHtml(run: Run, earlier?: Run): string {
 <main>
 ${body.join("\n")}
 </main>
-${dataTag}${JSON.stringify(run).replaceAll("<", "\\u003c")}</script>
-</html>
+${data}</html>
 `;
+}
+
+/** Throws now what would otherwise be thrown after the load. An existing file keeps its contents. */
+export function checkWritable(path: string): void {
+  const isNew = !existsSync(path);
+  appendFileSync(path, "");
+  if (isNew) rmSync(path);
 }
 
 /** Returns the run that a page embeds. Throws if the file is not such a page. */

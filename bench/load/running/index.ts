@@ -3,27 +3,32 @@
  * reports what its machines can sustain. All keys are written under a dedicated prefix and deleted at the end, even
  * after a failure or an interrupt.
  */
-import { appendFileSync, existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { benchKubernetes } from "../kubernetes/index.js";
 import type { BenchOptions } from "../options.js";
 import { table } from "../report.js";
 import { measureChecked, type Scenario } from "../scenarios.js";
 import { confirmLoad } from "./consent.js";
 import { resolveEndpoints } from "./endpoint.js";
 import { takeConnectionSettings } from "./flags.js";
-import { readRun, reportHtml } from "./html-report.js";
+import { hasOtherHistory } from "./history.js";
+import { checkWritable, readRun, reportHtml } from "./html-report.js";
 import { Interruption } from "./interruption.js";
 import { runMonitored, type ScenarioMeasurement } from "./monitor.js";
+import { prefix } from "./own-keys.js";
 import { isOutOfReach, saturation, selectScenarios } from "./plan.js";
 import { memberRows, reportJson, reportText } from "./report.js";
 import { summarizeRun, type Run } from "./run.js";
-import { ownKeys, prefix, RunningCluster } from "./running-cluster.js";
+import { checkUnlocked, lockRun } from "./run-lock.js";
+import { RunningCluster } from "./running-cluster.js";
 import { Space, spaceAdvice } from "./space.js";
-import { surveyCluster } from "./survey.js";
+import { serverOf, surveyCluster } from "./survey.js";
 
 /**
- * Loads the cluster and prints the results. Returns false if the user declined. `loadGenerator` returns the path of
+ * Loads the cluster and prints the results. Returns false if the user declined, or if --kubernetes has no passing
+ * verdict. `loadGenerator` returns the path of
  * that program, and may have to build it.
  */
 export async function benchRunningCluster(options: BenchOptions, loadGenerator: () => string): Promise<boolean> {
@@ -31,7 +36,9 @@ export async function benchRunningCluster(options: BenchOptions, loadGenerator: 
   const endpoints = await resolveEndpoints(options.endpoints, settings.tls !== undefined);
   const cluster = await RunningCluster.connect(endpoints, settings);
   try {
-    return await benchCluster(cluster, options, loadGenerator);
+    return await (options.kubernetes
+      ? benchKubernetes(cluster, options)
+      : benchCluster(cluster, options, loadGenerator));
   } finally {
     cluster.close();
   }
@@ -44,36 +51,35 @@ async function benchCluster(
 ): Promise<boolean> {
   const earlier = options.compare === undefined ? undefined : readRun(options.compare);
   if (options.html !== undefined) checkWritable(options.html);
-  console.log(`${table(memberRows(cluster.members))}\n`);
+  const scrapes = await cluster.readMetrics();
+  const members = cluster.members.map((member, i) => ({ ...member, server: serverOf(scrapes[i]!, member.version) }));
+  console.log(`${table(memberRows(members))}\n`);
   const chosen = selectScenarios(cluster, options);
   await cluster.checkPermission();
+  await checkUnlocked(cluster);
   const otherKeys = await cluster.countOtherKeys();
   cluster.isOnlyWriter = otherKeys === 0;
   if (!(await confirmLoad(otherKeys, options.yes))) return false;
   const load = loadGenerator();
+  cluster.hasOtherHistory = otherKeys !== 0 || (await hasOtherHistory(cluster, await cluster.revision()));
   const survey = await surveyCluster(cluster);
+  const unlock = await lockRun(cluster);
   const dir = mkdtempSync(join(tmpdir(), "etcd-ts-bench-"));
-  const interruption = new Interruption(join(dir, "load"));
+  const whileFile = join(dir, "load");
+  const interruption = new Interruption(() => rmSync(whileFile, { force: true }));
   const measured: ScenarioMeasurement[] = [];
   let mayCompact = false;
   try {
-    await measureAll(cluster, chosen, { options, load, dir, interruption, measured });
+    await measureAll(cluster, chosen, { options, load, dir, whileFile, interruption, measured });
     // Only a complete run has checked that no other client wrote during the load.
     mayCompact = cluster.isOnlyWriter && interruption.signal === null;
   } finally {
-    await clean(cluster, options, mayCompact);
+    await clean(cluster, mayCompact, unlock);
     rmSync(dir, { recursive: true, force: true });
-    if (measured.length > 0) report(summarizeRun(cluster.members, survey, measured, options), earlier, options);
+    if (measured.length > 0) report(summarizeRun(members, survey, measured, options), earlier, options);
     interruption.end();
   }
   return true;
-}
-
-/** Throws now what would otherwise be thrown after the load. An existing file keeps its contents. */
-function checkWritable(path: string): void {
-  const isNew = !existsSync(path);
-  appendFileSync(path, "");
-  if (isNew) rmSync(path);
 }
 
 function report(run: Run, earlier: Run | undefined, { html }: BenchOptions): void {
@@ -87,6 +93,8 @@ interface RunContext {
   readonly options: BenchOptions;
   readonly load: string;
   readonly dir: string;
+  /** The load runs only while this file exists. */
+  readonly whileFile: string;
   readonly interruption: Interruption;
   /** Receives each result, so that those before a failure are reported too. */
   readonly measured: ScenarioMeasurement[];
@@ -96,9 +104,8 @@ interface RunContext {
 async function measureAll(
   cluster: RunningCluster,
   chosen: readonly Scenario[],
-  { options, load, dir, interruption, measured }: RunContext,
+  { options, load, dir, whileFile, interruption, measured }: RunContext,
 ): Promise<void> {
-  const { whileFile } = interruption;
   const space = new Space(cluster, options);
   try {
     for (const scenario of chosen) {
@@ -136,16 +143,16 @@ async function measureAll(
   }
 }
 
-async function clean(cluster: RunningCluster, { keys, endpoints }: BenchOptions, mayCompact: boolean): Promise<void> {
+async function clean(cluster: RunningCluster, mayCompact: boolean, unlock: () => Promise<void>): Promise<void> {
   try {
     console.error(`bench: deleting its keys under ${prefix}`);
-    await cluster.clean(keys);
+    await cluster.clean();
     const isCompacted = mayCompact && (await cluster.compactIfEmpty());
     const history = isCompacted ? " and compacted the history" : "; their history remains until the next compaction";
     console.error(`bench: deleted its keys${history}`);
   } catch (error) {
-    const command = `etcdctl --endpoints ${endpoints.join()} del ${ownKeys.join(" ")}`;
-    console.error(`bench: failed to delete its keys (${(error as Error).message}); run ${command}`);
+    console.error(`bench: failed to delete its keys (${(error as Error).message}); the next run deletes them`);
     process.exitCode = 1;
   }
+  await unlock();
 }

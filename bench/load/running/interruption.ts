@@ -1,24 +1,22 @@
 /**
  * Handles Ctrl-C and other termination signals: the load stops immediately, and the program exits after cleaning up.
  */
-import { rmSync } from "node:fs";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 export class Interruption {
-  /** The load runs only while this file exists. */
-  readonly whileFile: string;
+  readonly #stopLoad: (() => void) | undefined;
   /** The first signal received, or null. */
   signal: NodeJS.Signals | null = null;
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     // npm forwards the signal that the terminal has already sent, so a second signal does not mean a second interrupt.
     if (this.signal === null) process.stderr.write(`\nbench: ${signal}: stopping the load and deleting its keys\n`);
     this.signal ??= signal;
-    rmSync(this.whileFile, { force: true });
+    this.#stopLoad?.();
   };
 
-  constructor(whileFile: string) {
-    this.whileFile = whileFile;
+  constructor(stopLoad?: () => void) {
+    this.#stopLoad = stopLoad;
     for (const signal of signals) process.removeAllListeners(signal).on(signal, this.#onSignal);
   }
 

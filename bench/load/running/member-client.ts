@@ -1,6 +1,12 @@
 /** A connection to one member of an existing cluster, with etcdctl's TLS and authentication. */
 import { endpointUrl } from "../../../src/platform/base/index.js";
-import { EtcdClient, fetchText, isStaleToken, type TlsOptions } from "../../../src/client/index.js";
+import {
+  EtcdClient,
+  fetchText,
+  isStaleToken,
+  type EtcdClientOptions,
+  type TlsOptions,
+} from "../../../src/client/index.js";
 import { ErrAuthNotEnabled, ErrUserEmpty } from "../../../src/proto/errors/index.js";
 import type { ConnectionSettings } from "../../../src/tools/etcdctl/index.js";
 import { decodeMessage, encodeMessage, rpcTypes, type JsonObject } from "../../../test/support/index.js";
@@ -18,6 +24,8 @@ const quotaBytesDefault = 2 ** 31;
 
 export class MemberClient implements TokenIssuer {
   readonly endpoint: Endpoint;
+  /** The options with which other clients connect to this member. They contain the credentials. */
+  readonly options: EtcdClientOptions;
   readonly #settings: ConnectionSettings;
   readonly #url: string;
   readonly #tls: TlsOptions | undefined;
@@ -34,7 +42,8 @@ export class MemberClient implements TokenIssuer {
     this.#url = endpointUrl(`${host}:${port}`, isSecure);
     this.#tls = isSecure ? { ...settings.tls, serverName } : undefined;
     const options = { endpoints: [this.#url], tls: this.#tls };
-    this.#client = new EtcdClient({ ...options, user: settings.user, token: settings.token });
+    this.options = { ...options, user: settings.user, token: settings.token };
+    this.#client = new EtcdClient(this.options);
     this.#anonymous = new EtcdClient(options);
   }
 
@@ -97,10 +106,13 @@ export class MemberClient implements TokenIssuer {
     return metrics;
   }
 
-  /** Reads the quota from the metrics, because the status of etcd 3.5 lacks it. */
+  /** Reads the quota from the metrics, because the status of etcd 3.5 lacks it. Returns NaN without metrics. */
   async quotaBytes(): Promise<number> {
-    this.#quotaBytes ??= (await this.readMetrics()).value("etcd_server_quota_backend_bytes");
-    return this.#quotaBytes > 0 ? this.#quotaBytes : quotaBytesDefault;
+    this.#quotaBytes ??= await this.readMetrics().then(
+      (metrics) => metrics.value("etcd_server_quota_backend_bytes"),
+      () => Number.NaN,
+    );
+    return this.#quotaBytes <= 0 ? quotaBytesDefault : this.#quotaBytes;
   }
 
   close(): void {

@@ -1,22 +1,21 @@
 /** The tables and sentences of the report on an existing cluster, and its form as text. */
-import { syncBudgetMs, timeText } from "../../../src/tools/tuning/index.js";
+import { diskVerdictTexts, syncBudgetMs, timeText, worstDiskVerdict } from "../../../src/tools/tuning/index.js";
 import { formatNumber, table, type Rows } from "../report.js";
 import type { Diagnosis } from "./diagnosis.js";
 import type { Run } from "./run.js";
-import type { RunningMember } from "./running-cluster.js";
 import type { Tuning } from "./tuning.js";
 
 /** The NVMe budget is for the p99, so this percentage of the syncs may exceed it. */
 export const slowSyncPercentMax = 1;
 
-export function memberRows(members: readonly RunningMember[]): Rows {
-  const row = ({ name, version, isLeader, dbBytes }: RunningMember): string[] => [
+export function memberRows(members: Run["members"]): Rows {
+  const row = ({ name, server, isLeader, dbBytes }: Run["members"][number]): string[] => [
     name,
-    version,
+    server,
     isLeader ? "leader" : "follower",
     formatNumber(dbBytes / 2 ** 20, 0),
   ];
-  return [["member", "version", "role", "database, MiB"], ...members.map(row)];
+  return [["member", "server", "role", "database, MiB"], ...members.map(row)];
 }
 
 export function scenarioRows({ scenarios }: Run): Rows {
@@ -33,17 +32,17 @@ export function scenarioRows({ scenarios }: Run): Rows {
 }
 
 export function syncRows({ syncs }: Run): Rows {
-  const rows = syncs.map(({ name, count, meanMs, maxMs, percentOverBudget }) => {
-    const verdict = percentOverBudget <= slowSyncPercentMax ? "met" : "not met";
+  const rows = syncs.map(({ name, count, meanMs, p99Ms, maxMs, percentOverBudget, verdict }) => {
     const cells = [
       formatNumber(meanMs, 2),
+      formatNumber(p99Ms, 1),
       `≤ ${formatNumber(maxMs, 0)}`,
       `${formatNumber(percentOverBudget, 1)} %`,
       verdict,
     ];
     return [name, formatNumber(count, 0), ...cells.map((cell) => (count > 0 ? cell : "–"))];
   });
-  return [["member", "WAL syncs", "mean ms", "slowest ms", `over ${syncBudgetMs.nvme} ms`, "NVMe budget"], ...rows];
+  return [["member", "WAL syncs", "mean ms", "p99 ms", "slowest ms", `over ${syncBudgetMs.nvme} ms`, "disk"], ...rows];
 }
 
 export function budgetRows({ budgets }: Run): Rows {
@@ -80,9 +79,16 @@ const partsText = ({ limit, parts }: Diagnosis, format: (value: number) => strin
     .map(([name, value]) => `${name} ${format(value)}`)
     .join(", ")}`;
 
-export function findingsOf({ latency, rate, scenarios, valueBytes }: Run, earlier?: Run): string[] {
+export function findingsOf(run: Run, earlier?: Run): string[] {
+  const { latency, rate, scenarios, syncs, valueBytes, isTuningWithheld } = run;
+  const disk = worstDiskVerdict(syncs.map(({ verdict }) => verdict));
   const shortened = scenarios.filter(({ isShortened }) => isShortened).map(({ name }) => name);
   return [
+    ...scenarios.flatMap(({ name, errors }) =>
+      errors.map(({ error, count }) => `In ${name}, ${formatNumber(count, 0)} failed: ${error}.`),
+    ),
+    isTuningWithheld && "There is no tuning advice, because requests failed. Remove the cause, and repeat the run.",
+    `The verdict on the slowest disk is "${disk}": ${diskVerdictTexts[disk]}.`,
     latency && `The latency of a single put is dominated by ${partsText(latency, (ms) => `${ms.toFixed(2)} ms`)}.`,
     rate && `Put throughput is limited by ${partsText(rate, (share) => `${(100 * share).toFixed(0)} % busy`)}.`,
     shortened.length > 0 && `These scenarios ended early, to stay below the quota: ${shortened.join(", ")}.`,

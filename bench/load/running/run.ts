@@ -1,6 +1,6 @@
 /** Summarizes the measurements of an existing cluster as plain data, from which all forms of the report are made. */
-import { syncBudgetMs } from "../../../src/tools/tuning/index.js";
-import { histogramSum, meanMs, quantile, shareWithin, upperBound } from "../metrics.js";
+import { diskVerdictOf, syncCountsOf } from "../../../src/tools/tuning/index.js";
+import { histogramSum, meanMs, quantile, upperBound } from "../metrics.js";
 import type { BenchOptions } from "../options.js";
 import { percentilePoints } from "../plot.js";
 import { latencyOf } from "../statistics.js";
@@ -14,7 +14,7 @@ import { evidenceOf, tuningOf } from "./tuning.js";
 export type Run = ReturnType<typeof summarizeRun>;
 
 export function summarizeRun(
-  members: readonly RunningMember[],
+  members: readonly (RunningMember & { readonly server: string })[],
   survey: Survey,
   measured: readonly ScenarioMeasurement[],
   options: BenchOptions,
@@ -23,8 +23,11 @@ export function summarizeRun(
     measured.find(({ scenario, result }) => scenario.name === name && result.latency!.totalCount > 0),
   );
   const readings = measured.flatMap((each) => each.readings);
+  const syncs = members.map(({ name }) => summarizeSyncs(name, readings));
+  const slowDisks = syncs.filter(({ verdict }) => verdict === "slow").length;
   const budgets = budgetsOf(readings, offered ? latencyOf(offered.result.latency!).p99 : Number.NaN);
   const failed = measured.reduce((sum, { result }) => sum + result.failed, 0);
+  budgets.unshift({ what: "members with a slow disk", value: slowDisks, max: 0, unit: "", met: slowDisks === 0 });
   budgets.push({ what: "failed requests", value: failed, max: 0, unit: "", met: failed === 0 });
   const evidence = evidenceOf(survey, measured, options);
   return {
@@ -34,7 +37,7 @@ export function summarizeRun(
     settings: survey.settings ?? undefined,
     members,
     scenarios: measured.map(summarizeScenario),
-    syncs: members.map(({ name }) => summarizeSyncs(name, readings)),
+    syncs,
     budgets,
     latency:
       single &&
@@ -49,7 +52,9 @@ export function summarizeRun(
         putMeanMs: latencyOf(many.result.latency!).mean,
         roundTripMs: survey.quorumRoundTripMs,
       }),
-    tuning: evidence && tuningOf(evidence),
+    // Failed requests distort the rates and pauses on which the advice rests.
+    tuning: evidence && failed === 0 ? tuningOf(evidence) : undefined,
+    isTuningWithheld: evidence !== undefined && failed > 0,
   };
 }
 
@@ -65,6 +70,7 @@ function summarizeScenario({ scenario, result, readings, isShortened }: Scenario
     offeredPutsPerSecond: scenario.call === "put" ? scenario.rate : 0,
     requestsPerSecond: result.requestsPerSecond,
     failed: result.failed,
+    errors: (result.errors ?? []).map(([error, count]) => ({ error, count })),
     isShortened,
     latency: hasSamples ? latencyOf(histogram) : unknownLatency,
     percentiles: hasSamples ? percentilePoints(histogram) : [],
@@ -82,11 +88,14 @@ function summarizeSyncs(name: string, readings: readonly MemberReading[]) {
     .filter(({ member }) => member.name === name)
     .map(({ fsyncs }) => fsyncs)
     .reduce(histogramSum);
+  const counts = syncCountsOf(syncs.buckets);
   return {
     name,
+    verdict: diskVerdictOf(counts),
+    p99Ms: 1000 * quantile(syncs, 0.99),
     count: syncs.count,
     meanMs: meanMs(syncs),
     maxMs: 1000 * upperBound(syncs),
-    percentOverBudget: 100 * (1 - shareWithin(syncs, syncBudgetMs.nvme / 1000)),
+    percentOverBudget: (100 * counts.nvme) / counts.samples,
   };
 }

@@ -1,18 +1,14 @@
 /** An existing etcd-ts or etcd cluster, accessed through its endpoints. */
 import { setTimeout as delay } from "node:timers/promises";
-import { ErrCompacted, ErrPermissionDenied } from "../../../src/proto/errors/index.js";
+import { ErrCompacted, ErrLeaseNotFound, ErrPermissionDenied } from "../../../src/proto/errors/index.js";
 import type { ConnectionSettings } from "../../../src/tools/etcdctl/index.js";
 import { base64, type JsonObject } from "../../../test/support/index.js";
 import type { Metrics } from "../metrics.js";
 import { SystemUnderTest, type Destination, type Target } from "../system-under-test.js";
 import type { Endpoint } from "./endpoint.js";
 import { MemberClient } from "./member-client.js";
+import { isLoadKey, isOwnKey, ownRange, prefix } from "./own-keys.js";
 import { renewedTokens } from "./tokens.js";
-
-/** Prefix of all keys that the benchmark writes. */
-export const prefix = "etcd-ts-bench/";
-/** The range of those keys, in which a digit follows the prefix. */
-export const ownKeys = [`${prefix}0`, `${prefix}:`] as const;
 
 export interface RunningMember extends Endpoint {
   readonly id: string;
@@ -21,17 +17,19 @@ export interface RunningMember extends Endpoint {
   readonly dbBytes: number;
   /** The size of the database without its free pages. */
   readonly usedBytes: number;
+  /** NaN if the member does not report it. */
   readonly quotaBytes: number;
+  readonly term: number;
 }
 
-/** Number of keys per delete request. Deleting all keys at once would stall the cluster's other clients. */
+/** Number of keys per list or delete request. Deleting all keys at once would stall the cluster's other clients. */
 const deleteBatchKeys = 5000;
 const retryMs = 500;
 /** Timeout for a status request or a delete. A live member responds much sooner. */
 const shortTimeoutMs = 10_000;
 /** Maximum time to retry a request: enough for a cluster that has lost its leader to elect a new one. */
 const retryMsMax = 30_000;
-const compactionTimeoutMs = 600_000;
+const compactionTimeoutMs = 3_600_000;
 const roundTripSamples = 7;
 
 export class RunningCluster extends SystemUnderTest {
@@ -39,13 +37,17 @@ export class RunningCluster extends SystemUnderTest {
   readonly pids = [];
   readonly #settings: ConnectionSettings;
   /** One client for each of `members`, in the same order. */
-  readonly #clients: readonly MemberClient[];
+  readonly clients: readonly MemberClient[];
   members: readonly RunningMember[] = [];
+  /** Whether the history from before the run has writes of other clients. */
+  hasOtherHistory = false;
+  /** Index of the client with which `callAnyMember` last succeeded. */
+  #respondingIndex = 0;
 
   private constructor(endpoints: readonly Endpoint[], settings: ConnectionSettings) {
     super();
     this.#settings = settings;
-    this.#clients = endpoints.map((endpoint) => new MemberClient(endpoint, settings));
+    this.clients = endpoints.map((endpoint) => new MemberClient(endpoint, settings));
   }
 
   /**
@@ -55,7 +57,7 @@ export class RunningCluster extends SystemUnderTest {
   static async connect(endpoints: readonly Endpoint[], settings: ConnectionSettings): Promise<RunningCluster> {
     const cluster = new RunningCluster(endpoints, settings);
     try {
-      await Promise.all(cluster.#clients.map((client) => client.connect()));
+      await Promise.all(cluster.clients.map((client) => client.connect()));
       await cluster.refresh();
     } catch (error) {
       cluster.close();
@@ -65,7 +67,7 @@ export class RunningCluster extends SystemUnderTest {
   }
 
   close(): void {
-    for (const client of this.#clients) client.close();
+    for (const client of this.clients) client.close();
   }
 
   /** The member that `call` uses: the leader if it is among the endpoints, otherwise the first one. */
@@ -80,11 +82,22 @@ export class RunningCluster extends SystemUnderTest {
   }
 
   #clientOf(member: RunningMember): MemberClient {
-    return this.#clients[this.members.indexOf(member)]!;
+    return this.clients[this.members.indexOf(member)]!;
   }
 
   override call(path: string, request: JsonObject): Promise<JsonObject> {
     return this.#clientOf(this.#preferredMember).call(path, request);
+  }
+
+  /** Makes an idempotent call. It tries the members in rotation, because one may have gone down. */
+  callAnyMember(path: string, request: JsonObject): Promise<JsonObject> {
+    const first = this.#respondingIndex;
+    return withRetries(async (tries) => {
+      const index = (first + tries) % this.clients.length;
+      const response = await this.clients[index]!.call(path, request, shortTimeoutMs);
+      this.#respondingIndex = index;
+      return response;
+    });
   }
 
   /** Reads a key under `prefix`, because the user may have no permission for any other. */
@@ -100,26 +113,28 @@ export class RunningCluster extends SystemUnderTest {
 
   /** Returns how much longer a linearizable read takes than a serializable one, which needs no other member. */
   async measureReadIndexMs(member: RunningMember): Promise<number> {
-    const fastestMs = async (serializable: boolean): Promise<number> => {
-      let fastest = Infinity;
-      for (let i = 0; i < roundTripSamples; i++) {
-        const startMs = performance.now();
-        await this.#clientOf(member).call("KV/Range", { key: base64(prefix), serializable });
-        fastest = Math.min(fastest, performance.now() - startMs);
-      }
-      return fastest;
-    };
-    return Math.max(0, (await fastestMs(false)) - (await fastestMs(true)));
+    const linearizableMs = await this.fastestReadMs(member, { serializable: false });
+    return Math.max(0, linearizableMs - (await this.fastestReadMs(member, { serializable: true })));
+  }
+
+  async fastestReadMs(member: RunningMember, { serializable }: { readonly serializable: boolean }): Promise<number> {
+    let fastest = Infinity;
+    for (let i = 0; i < roundTripSamples; i++) {
+      const startMs = performance.now();
+      await this.#clientOf(member).call("KV/Range", { key: base64(prefix), serializable });
+      fastest = Math.min(fastest, performance.now() - startMs);
+    }
+    return fastest;
   }
 
   /** Returns the metrics of each of `members`. */
   readMetrics(): Promise<Metrics[]> {
-    return Promise.all(this.#clients.map((client) => client.readMetrics()));
+    return Promise.all(this.clients.map((client) => client.readMetrics()));
   }
 
   /** Queries the status of all endpoints to update their identities and roles. */
   async refresh(): Promise<void> {
-    const statuses = await Promise.all(this.#clients.map(readStatus));
+    const statuses = await Promise.all(this.clients.map(readStatus));
     this.members = statuses.map(({ member }) => member);
     if (new Set(statuses.map(({ clusterId }) => clusterId)).size > 1) {
       throw new Error("--endpoints: the endpoints belong to different clusters");
@@ -161,14 +176,38 @@ export class RunningCluster extends SystemUnderTest {
     );
   }
 
-  /** Counts the keys outside `ownKeys`. Returns null if the user may not read them all. */
+  async countKeys(from: string, to: string): Promise<number> {
+    const request = { key: base64(from), range_end: base64(to), count_only: true };
+    return Number((await this.callAnyMember("KV/Range", request))["count"] ?? 0);
+  }
+
+  async countKeysOutsideOwnRange(): Promise<number> {
+    return (await this.countKeys("\0", ownRange[0])) + (await this.countKeys(ownRange[1], "\0"));
+  }
+
+  /** Counts the keys that the benchmark did not write. Returns null if the user may not read them all. */
   async countOtherKeys(): Promise<number | null> {
-    const count = async (from: string, to: string): Promise<number> => {
-      const request = { key: base64(from), range_end: base64(to), count_only: true };
-      return Number((await this.call("KV/Range", request))["count"] ?? 0);
-    };
-    const all = await ifPermitted(count("\0", "\0"));
-    return all === null ? null : all - (await count(...ownKeys));
+    let count = await ifPermitted(this.countKeysOutsideOwnRange());
+    if (count === null) return null;
+    for await (const keys of this.#listKeys(...ownRange)) count += keys.filter((key) => !isOwnKey(key)).length;
+    return count;
+  }
+
+  async hasLoadKeys(): Promise<boolean> {
+    for await (const keys of this.#listKeys(...ownRange)) if (keys.some(isLoadKey)) return true;
+    return false;
+  }
+
+  /** Yields the keys of a range in batches, with one character for each byte. */
+  async *#listKeys(from: string, to: string): AsyncGenerator<string[]> {
+    for (let start = from; ;) {
+      const request = { ...rangeOf(start, to), keys_only: true, limit: String(deleteBatchKeys) };
+      const { kvs, more } = await this.callAnyMember("KV/Range", request);
+      const keys = ((kvs ?? []) as JsonObject[]).map(({ key }) => atob(key as string));
+      yield keys;
+      if (more !== true) return;
+      start = `${keys.at(-1)!}\0`;
+    }
   }
 
   /**
@@ -178,7 +217,7 @@ export class RunningCluster extends SystemUnderTest {
   async check(): Promise<void> {
     const revision = String(await this.revision());
     const hashes = await ifPermitted(
-      Promise.all(this.#clients.map((client) => withRetries(() => client.call("Maintenance/HashKV", { revision })))),
+      Promise.all(this.clients.map((client) => withRetries(() => client.call("Maintenance/HashKV", { revision })))),
     );
     if (hashes === null)
       console.error("bench: skipped the comparison of the members' hashes, which requires the root role");
@@ -186,39 +225,45 @@ export class RunningCluster extends SystemUnderTest {
       throw new Error(`members differ at revision ${revision}`);
   }
 
-  /** Discards the history, unless the cluster holds other keys, whose users may need it. Returns whether it did. */
+  /** Discards the history of all keys. Returns false if the revision was compacted already. */
+  compact(revision: number, { physical }: { readonly physical: boolean }): Promise<boolean> {
+    const request = { revision: String(revision), physical };
+    return succeeds(
+      this.#clientOf(this.#preferredMember).call("KV/Compact", request, compactionTimeoutMs),
+      ErrCompacted,
+    );
+  }
+
+  /** Discards the history, unless the cluster holds other keys or their history. Returns whether it did. */
   async compactIfEmpty({ physical = false } = {}): Promise<boolean> {
     // Read first, so that a key that is written after the count is not affected.
-    const revision = String(await this.revision());
-    if ((await this.countOtherKeys()) !== 0) return false;
-    const client = this.#clientOf(this.#preferredMember);
-    const compaction = client.call("KV/Compact", { revision, physical }, compactionTimeoutMs).catch((error: Error) => {
-      if (!(error.cause instanceof ErrCompacted)) throw error;
-    });
-    const compacted = await ifPermitted(compaction);
+    const revision = await this.revision();
+    if (this.hasOtherHistory || (await this.countOtherKeys()) !== 0) return false;
+    const compacted = await ifPermitted(this.compact(revision, { physical }));
     if (compacted === null) console.error("bench: skipped the compaction, which requires the root role");
     return compacted !== null;
   }
 
-  /** Deletes the benchmark's keys: those numbered below `keys` in batches, then any from earlier runs. */
-  async clean(keys: number): Promise<void> {
-    for (let from = 0; from < keys; from += deleteBatchKeys)
-      await this.#delete(keyOf(from), keyOf(from + deleteBatchKeys));
-    await this.#delete(...ownKeys);
-  }
-
-  async #delete(from: string, to: string): Promise<void> {
-    // Try the members in rotation, because one may have gone down.
-    const range = { key: base64(from), range_end: base64(to) };
-    await withRetries((tries) =>
-      this.#clients[tries % this.#clients.length]!.call("KV/DeleteRange", range, shortTimeoutMs),
-    );
+  /** Deletes the load's keys in a range, including those of earlier runs. It leaves out any other key between them. */
+  async clean([from, to]: readonly [string, string] = ownRange): Promise<void> {
+    for await (const keys of this.#listKeys(from, to)) {
+      let first: string | undefined;
+      for (const [i, key] of keys.entries()) {
+        if (!isLoadKey(key)) continue;
+        first ??= key;
+        if (isLoadKey(keys[i + 1] ?? "")) continue;
+        await this.callAnyMember("KV/DeleteRange", rangeOf(first, `${key}\0`));
+        first = undefined;
+      }
+    }
   }
 
   /** Does nothing: the benchmark did not start these servers. */
   async stop(): Promise<void> {}
   async discard(): Promise<void> {}
 }
+
+const rangeOf = (from: string, to: string): JsonObject => ({ key: btoa(from), range_end: btoa(to) });
 
 const keyOf = (number: number): string => `${prefix}${String(number).padStart(12, "0")}`;
 
@@ -234,15 +279,30 @@ function tlsArguments(endpoints: readonly Endpoint[], { files, tls }: Connection
   };
 }
 
-const isDenied = (error: unknown): boolean => (error as Error).cause instanceof ErrPermissionDenied;
+/** Returns whether a call has failed with this error of the server. etcd's gRPC proxy keeps only its message. */
+const isCausedBy = (error: unknown, { message }: { readonly message: string }): boolean =>
+  ((error as Error).cause as Error | undefined)?.message === message;
+
+const isDenied = (error: unknown): boolean => isCausedBy(error, ErrPermissionDenied);
 
 /** Resolves to null if the server denies permission. */
-async function ifPermitted<T>(call: Promise<T>): Promise<T | null> {
+export async function ifPermitted<T>(call: Promise<T>): Promise<T | null> {
   try {
     return await call;
   } catch (error) {
     if (isDenied(error)) return null;
     throw error;
+  }
+}
+
+/** Resolves to false if the call fails with this error of the server. */
+export async function succeeds(call: Promise<unknown>, error: { readonly message: string }): Promise<boolean> {
+  try {
+    await call;
+    return true;
+  } catch (thrown) {
+    if (isCausedBy(thrown, error)) return false;
+    throw thrown;
   }
 }
 
@@ -252,7 +312,8 @@ async function withRetries<T>(call: (tries: number) => Promise<T>): Promise<T> {
     try {
       return await call(tries);
     } catch (error) {
-      if (performance.now() >= deadline || isDenied(error)) throw error;
+      const isFinal = isDenied(error) || isCausedBy(error, ErrLeaseNotFound);
+      if (performance.now() >= deadline || isFinal) throw error;
       await delay(retryMs);
     }
   }
@@ -270,7 +331,8 @@ async function readStatus(client: MemberClient): Promise<{ member: RunningMember
     version: String(response["version"]),
     dbBytes: number("dbSize"),
     usedBytes: number("dbSizeInUse") || number("dbSize"),
-    quotaBytes: await client.quotaBytes(),
+    quotaBytes: number("dbSizeQuota") > 0 ? number("dbSizeQuota") : await client.quotaBytes(),
+    term: number("raftTerm"),
   };
   return { member, clusterId: String(header["cluster_id"]) };
 }

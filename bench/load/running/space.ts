@@ -28,12 +28,12 @@ export const spaceAdvice =
 
 export class Space {
   readonly #cluster: RunningCluster;
-  readonly #options: Pick<BenchOptions, "keys" | "valueBytes">;
+  readonly #options: Pick<BenchOptions, "valueBytes">;
   #mayCompact: boolean;
   /** Bytes that are left by the benchmark's own count. */
   #countedRoom = Infinity;
 
-  constructor(cluster: RunningCluster, options: Pick<BenchOptions, "keys" | "valueBytes">) {
+  constructor(cluster: RunningCluster, options: Pick<BenchOptions, "valueBytes">) {
     this.#cluster = cluster;
     this.#options = options;
     this.#mayCompact = cluster.isOnlyWriter;
@@ -70,7 +70,7 @@ export class Space {
   async #compact(): Promise<void> {
     const cluster = this.#cluster;
     console.error("bench: deleting its keys and compacting, to stay below the quota");
-    await cluster.clean(this.#options.keys);
+    await cluster.clean();
     this.#mayCompact = await cluster.compactIfEmpty({ physical: true });
     if (!this.#mayCompact) return;
     this.#countedRoom = Infinity;

@@ -24,6 +24,14 @@ const settingsInfo = "etcd_ts_raft_settings_info";
 const probesMin = 5;
 const logBytesDefault = 256 << 20;
 
+const isEtcdTs = (metrics: Metrics): boolean => metrics.value("nodejs_version_info") > 0;
+
+/** Returns a member's program and release. Its status does not show them, because etcd-ts reports as etcd. */
+export const serverOf = (metrics: Metrics, version: string): string =>
+  isEtcdTs(metrics)
+    ? `etcd-ts ${metrics.label("etcd_ts_build_info", "version") ?? "(unknown release)"}`
+    : `etcd ${version}`;
+
 export async function surveyCluster(cluster: RunningCluster): Promise<Survey> {
   const listed = (await cluster.call("Cluster/MemberList", {}))["members"] as JsonObject[];
   const voterIds = listed.filter(({ isLearner }) => isLearner !== true).map(({ ID }) => String(ID));
@@ -31,7 +39,6 @@ export async function surveyCluster(cluster: RunningCluster): Promise<Survey> {
   const probed = scrapes
     .filter((_, i) => voterIds.includes(cluster.members[i]!.id))
     .flatMap((metrics) => voterIds.map((id) => probedRoundTripMs(metrics, id)));
-  const isEtcdTs = (metrics: Metrics): boolean => metrics.value("nodejs_version_info") > 0;
   const settings = scrapes.map(settingsOf);
   const seen = cluster.members.filter(({ id }) => voterIds.includes(id));
   const readIndexMs: number[] = [];

@@ -31,6 +31,7 @@ test("the advice for a fast cluster more than halves the failover time, and stat
   const { settings } = tune({});
   assert.deepEqual(valuesOf({}), [40, 400, 10_000, 200_000]);
   assert.match(settings["election-timeout"].effect, /about 481 ms \(now 1\.2 s\)/);
+  assert.match(tune({}).notes.join(), /Remove --snapshot-catchup-entries before you switch back to etcd/);
   assert.match(settings["snapshot-count"].effect, /hardly matters on etcd-ts.*3\.1 MiB.*restart/);
   assert.match(settings["snapshot-catchup-entries"].effect, /10 s at full load \(now 250 ms\).*61\.0 MiB/);
 });

@@ -166,12 +166,19 @@ function effectsOf(
 const wouldDepose = ({ follower, leader }: Record<"follower" | "leader", RaftSettings>): boolean =>
   follower["election-timeout"] < 4 * leader["heartbeat-interval"];
 
-function notesOf({ isSaturated, unseenVoters }: Evidence, current: RaftSettings, values: RaftSettings): string[] {
+function notesOf(
+  { isSaturated, unseenVoters, hasEtcd }: Evidence,
+  current: RaftSettings,
+  values: RaftSettings,
+): string[] {
   const changeFirst = (flag: Flag): string => `Change --${flag} on all members first, and the rest in a second round.`;
   return [
     !isSaturated && "The load was too short to justify timeouts below the defaults.",
     unseenVoters > 0 && "Some voters are not among the endpoints, so the timeouts stay at or above the defaults.",
     "No member was changed. Set the values on all members, and restart them one at a time.",
+    !hasEtcd &&
+      values["snapshot-catchup-entries"] > defaultSettings["snapshot-catchup-entries"] &&
+      "Remove --snapshot-catchup-entries before you switch back to etcd, which does not limit its memory.",
     wouldDepose({ follower: current, leader: values }) && changeFirst("election-timeout"),
     wouldDepose({ follower: values, leader: current }) && changeFirst("heartbeat-interval"),
   ].filter((note) => note !== false);

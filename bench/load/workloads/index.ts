@@ -14,7 +14,6 @@ import { fairListsWorkload } from "./fair-lists-workload.js";
 import { gatewayWorkload } from "./gateway-workload.js";
 import { joinWorkload } from "./join-workload.js";
 import { kubeApiserverWorkload } from "./kube-apiserver-workload.js";
-import { kubernetesMinutesWorkload, kubernetesWorkload, smallKubernetesWorkload } from "./kubernetes-workload.js";
 import { largeWorkloads } from "./large-workloads.js";
 import { leaseWorkloads } from "./lease-workloads.js";
 import { offeredLoadWorkload } from "./offered-load-workload.js";
@@ -41,9 +40,6 @@ export const serverWorkloads: readonly Workload<Server>[] = [
   bystanderWorkload,
   ...accessWorkloads,
   gatewayWorkload,
-  smallKubernetesWorkload,
-  kubernetesMinutesWorkload,
-  kubernetesWorkload,
 ];
 /** Workloads for a cluster. */
 export const clusterWorkloads: readonly Workload<ServerCluster>[] = [

@@ -9,8 +9,10 @@ import { cpuSecondsOf } from "../machine.js";
 import { histogramDelta, Metrics, type Histogram } from "../metrics.js";
 import type { ServerCluster } from "../server-cluster.js";
 import type { Target } from "../system-under-test.js";
-import { kubernetesFlags } from "./kubernetes-workload.js";
 import { ratioToEtcd, type Readings, type Workload, type WorkloadContext } from "./workload.js";
+
+/** The flags that docs/kubernetes.md recommends. */
+export const kubernetesFlags = ["--quota-backend-bytes=8589934592", "--watch-progress-notify-interval=5s"] as const;
 
 const updatesPerSecond = 100;
 const objectBytes = 6000;

@@ -202,12 +202,21 @@ impl EdgeHandle {
             .map_err(Error::from_reason)
     }
 
-    /// Shuts down gracefully within `grace_ms`. The promise resolves when the edge threads have exited.
+    /// Shuts down gracefully (see `edge::Shutdown`). The promise resolves when the edge threads have exited.
     #[napi(ts_return_type = "Promise<void>")]
-    pub fn close(&self, grace_ms: u32) -> AsyncTask<Close> {
+    pub fn close(
+        &self,
+        grace_ms: u32,
+        stream_grace_ms: u32,
+        stream_paths: Vec<String>,
+    ) -> AsyncTask<Close> {
         AsyncTask::new(Close {
             edge: self.edge.clone(),
-            grace_ms,
+            request: edge::Shutdown {
+                grace_ms: grace_ms.into(),
+                stream_grace_ms: stream_grace_ms.into(),
+                stream_paths,
+            },
         })
     }
 }
@@ -216,7 +225,7 @@ impl EdgeHandle {
 /// the grace period.
 pub struct Close {
     edge: Arc<edge::Edge>,
-    grace_ms: u32,
+    request: edge::Shutdown,
 }
 
 impl Task for Close {
@@ -224,7 +233,7 @@ impl Task for Close {
     type JsValue = ();
 
     fn compute(&mut self) -> Result<()> {
-        self.edge.close(self.grace_ms);
+        self.edge.close(self.request.clone());
         Ok(())
     }
 

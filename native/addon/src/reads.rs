@@ -1,18 +1,19 @@
-//! N-API bindings for reading records directly from the LMDB file: large ranges, HashKV, verification and
+//! N-API bindings for reading records directly from the LMDB file: large ranges, checksums, verification and
 //! prefetching (`etcd_core::lmdb::reads`).
 
 use crate::bbolt::BboltTree;
+use etcd_core::edge;
 use etcd_core::lmdb::reads::{
-    self, FramedBuffer, FramingRead, HashKvRead, HashRules, KeptRevisionSet, RangeResponse,
-    RecordRefs, ShortRanges, Slice, SortOrder, Summaries, Verification,
+    self, ChecksumRead, Fetch, Parts, Ranking, RecordRefs, RevisionSet, Selection, ShortRanges,
+    Summaries, Verification,
 };
 use etcd_core::lmdb::{self, Records};
 use etcd_core::queue::mailbox::Mailbox;
-use napi::bindgen_prelude::{Error, Float64ArraySlice, Result, Uint8Array, Uint8ArraySlice};
+use napi::bindgen_prelude::{Error, Float64ArraySlice, Result, Uint8Array};
 use napi_derive::napi;
 use std::mem;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The LMDB file, opened for direct reads while LMDB also has it open.
 #[napi]
@@ -42,15 +43,16 @@ impl RecordFile {
         })
     }
 
-    /// Prefetches the record at revision `main`.`sub` into the page cache on another thread. Completion is reported to
-    /// `mailbox`, tagged with `number`.
+    /// Prefetches records, each given as its main and its sub revision, into the page cache on another thread.
+    /// Completion is reported to `mailbox`, tagged with `number`.
     #[napi]
-    pub fn fetch(&self, main: f64, sub: f64, number: u32, mailbox: u32) -> Result<()> {
+    pub fn fetch(&self, revisions: &[f64], number: u32, mailbox: u32) -> Result<()> {
         let Some(file) = &self.file else {
             return Err(Error::from_reason("record file is closed"));
         };
+        let pairs = revisions.chunks_exact(2);
         reads::submit_prefetch(
-            file.prefetch((main as u64, sub as u64)),
+            file.prefetch(pairs.map(|at| (at[0] as u64, at[1] as u64)).collect()),
             number,
             find_mailbox(mailbox)?,
         );
@@ -70,32 +72,40 @@ pub fn major_page_faults() -> f64 {
     reads::major_page_faults() as f64
 }
 
-/// Parameters of a HashKV computation: the initial CRC and the revision bounds.
-#[napi(object, use_nullable = true)]
-pub struct HashBounds {
-    pub crc: u32,
-    pub compact_revision: f64,
-    pub end_revision: f64,
+/// The records with main revisions from `from` up to, not including, `end`.
+#[napi(object)]
+pub struct RevisionRange {
+    pub from: f64,
+    pub end: f64,
+    pub puts_only: bool,
 }
 
-/// The set of revisions at or below the compaction revision that HashKV still includes.
+/// The initial CRC of a checksum, and the ranges of records that it covers.
+#[napi(object)]
+pub struct ChecksumBounds {
+    pub crc: u32,
+    pub ranges: Vec<RevisionRange>,
+    pub end: f64,
+}
+
+/// The single records that a checksum covers.
 #[napi]
 #[derive(Default)]
-pub struct KeptRevisions {
-    kept: KeptRevisionSet,
+pub struct RevisionTable {
+    set: RevisionSet,
 }
 
 #[napi]
-impl KeptRevisions {
+impl RevisionTable {
     #[napi(constructor)]
-    pub fn new() -> KeptRevisions {
-        KeptRevisions::default()
+    pub fn new() -> RevisionTable {
+        RevisionTable::default()
     }
 
     /// Appends hash table slots to the set. A large set is passed in several chunks.
     #[napi]
     pub fn append(&mut self, mains: &[f64], subs: &[u32]) {
-        self.kept.append(mains, subs);
+        self.set.append(mains, subs);
     }
 }
 
@@ -164,164 +174,161 @@ impl RecordSnapshot {
         calls: &[u32],
         table: &[u32],
         bytes: &[u8],
+        tag: u8,
         number: u32,
         mailbox: u32,
     ) -> Result<()> {
         let ranges = ShortRanges {
             calls: calls.to_vec(),
-            refs: record_refs(self, table, bytes),
+            refs: record_refs(self, table, bytes, tag),
         };
         reads::submit_short(ranges, number, find_mailbox(mailbox)?);
         Ok(())
     }
 
-    /// Starts computing the HashKV CRC-32C on the reader threads, and empties `kept`. The result is reported to
+    /// Starts computing a CRC-32C on the reader threads, and empties `listed`. The result is reported to
     /// `mailbox`, tagged with `number`.
     #[napi]
-    pub fn hash(
+    pub fn checksum(
         &self,
-        bounds: HashBounds,
-        kept: &mut KeptRevisions,
+        bounds: ChecksumBounds,
+        listed: &mut RevisionTable,
         number: u32,
         mailbox: u32,
     ) -> Result<()> {
         let Some(records) = self.records.clone() else {
             return Err(Error::from_reason("record view was released"));
         };
-        let filter = HashRules {
-            compact_revision: bounds.compact_revision as i64,
-            end_revision: bounds.end_revision as u64,
-            kept: mem::take(&mut kept.kept),
-        };
-        HashKvRead::start(records, bounds.crc, filter, number, &find_mailbox(mailbox)?);
-        Ok(())
-    }
-}
-
-/// Sort order and limit for a range that is not returned in key order.
-#[napi(object, use_nullable = true)]
-pub struct ListOrder {
-    pub field: u32,
-    pub is_descending: bool,
-    pub limit: f64,
-}
-
-/// The response to a large range request, which the reader threads build and send slice by slice.
-#[napi]
-pub struct LargeRangeResponse {
-    response: Arc<RangeResponse>,
-    slices: u32,
-}
-
-#[napi]
-impl LargeRangeResponse {
-    #[napi(constructor)]
-    pub fn new(call_id: u32, order: Option<ListOrder>, bytes_max: u32) -> LargeRangeResponse {
-        let order = order.map(|order| SortOrder {
-            field: order.field.into(),
-            is_descending: order.is_descending,
-            limit: order.limit as usize,
+        let ranges = bounds.ranges.iter().map(|range| reads::RevisionRange {
+            mains: range.from as u64..range.end as u64,
+            puts_only: range.puts_only,
         });
-        LargeRangeResponse {
-            response: Arc::new(RangeResponse::new(call_id, order, bytes_max as usize)),
-            slices: 0,
-        }
-    }
-
-    /// Starts reading the next slice of records on a reader thread. Completion is reported to `mailbox`, tagged with
-    /// `number`.
-    #[napi]
-    pub fn read(
-        &mut self,
-        state: &RecordSnapshot,
-        table: &[u32],
-        bytes: &[u8],
-        is_last: bool,
-        number: u32,
-        mailbox: u32,
-    ) -> Result<()> {
-        let slice = Slice {
-            response: self.response.clone(),
-            number: self.slices,
-            is_last,
-            refs: record_refs(state, table, bytes),
+        let selection = Selection {
+            ranges: ranges.collect(),
+            listed: mem::take(&mut listed.set),
+            end: bounds.end as u64,
         };
-        self.slices += 1;
-        reads::submit(Box::new(slice), number, find_mailbox(mailbox)?);
+        ChecksumRead::start(
+            records,
+            bounds.crc,
+            selection,
+            number,
+            &find_mailbox(mailbox)?,
+        );
         Ok(())
-    }
-
-    /// Sends the reply records in `bytes[0, length)`, ordered after the response parts that were already sent.
-    #[napi]
-    pub fn reply(&self, bytes: &[u8], length: u32) {
-        self.response.reply(&bytes[..length as usize]);
-    }
-
-    /// Cancels the response because no client is waiting for it any more.
-    #[napi]
-    pub fn cancel(&self) {
-        self.response.cancel();
     }
 }
 
-/// A buffer of records that a reader thread has encoded as RangeResponse fields, for a RangeStream message.
+/// Records that a reader thread has verified and framed. They stay in native memory until they are sent.
 #[napi]
 #[derive(Default)]
-pub struct FramedRecords {
-    framed: Arc<Mutex<FramedBuffer>>,
+pub struct FetchedParts {
+    parts: Arc<Mutex<Parts>>,
 }
 
 #[napi]
-impl FramedRecords {
+impl FetchedParts {
     #[napi(constructor)]
-    pub fn new() -> FramedRecords {
-        FramedRecords::default()
+    pub fn new() -> FetchedParts {
+        FetchedParts::default()
     }
 
-    /// Starts reading and encoding records on a reader thread, which stops once it has `bytes_max` bytes. The number of
-    /// records read is reported to `mailbox`, tagged with `number`.
+    /// Starts reading the listed records on a reader thread. Completion is reported to `mailbox`, tagged with `number`.
     #[napi]
     pub fn read(
         &self,
         state: &RecordSnapshot,
         table: &[u32],
         bytes: &[u8],
-        bytes_max: f64,
+        tag: u8,
         number: u32,
         mailbox: u32,
     ) -> Result<()> {
-        let framing = FramingRead {
-            refs: record_refs(state, table, bytes),
-            bytes_max: bytes_max as usize,
-            output: self.framed.clone(),
+        let fetch = Fetch {
+            refs: record_refs(state, table, bytes, tag),
+            output: self.parts.clone(),
         };
-        reads::submit(Box::new(framing), number, find_mailbox(mailbox)?);
+        reads::submit(Box::new(fetch), number, find_mailbox(mailbox)?);
+        Ok(())
+    }
+
+    /// Passes the records to the edge, as parts of the call's next message.
+    #[napi]
+    pub fn send(&self, call_id: u32, code: u8, is_bulk: bool) {
+        self.take().send(call_id, code, is_bulk);
+    }
+
+    /// Frees the records.
+    #[napi]
+    pub fn release(&self) {
+        self.take();
+    }
+
+    fn take(&self) -> Parts {
+        mem::take(&mut self.parts.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// See `Ranking`.
+#[napi(object)]
+pub struct FieldOrder {
+    pub field: u8,
+    pub is_descending: bool,
+    pub count: u32,
+}
+
+/// The positions of the records of a list that come first in an order.
+#[napi]
+#[derive(Default)]
+pub struct FirstRecords {
+    positions: Arc<Mutex<Vec<u32>>>,
+}
+
+#[napi]
+impl FirstRecords {
+    #[napi(constructor)]
+    pub fn new() -> FirstRecords {
+        FirstRecords::default()
+    }
+
+    /// Starts reading the listed records on a reader thread. Completion is reported to `mailbox`, tagged with `number`.
+    #[napi]
+    pub fn read(
+        &self,
+        state: &RecordSnapshot,
+        table: &[u32],
+        bytes: &[u8],
+        order: FieldOrder,
+        number: u32,
+        mailbox: u32,
+    ) -> Result<()> {
+        let ranking = Ranking {
+            // Any length-delimited field can frame the records.
+            refs: record_refs(state, table, bytes, order.field),
+            field: order.field,
+            is_descending: order.is_descending,
+            count: order.count as usize,
+            output: self.positions.clone(),
+        };
+        reads::submit(Box::new(ranking), number, find_mailbox(mailbox)?);
         Ok(())
     }
 
     #[napi]
-    pub fn length(&self) -> u32 {
-        self.lock().bytes.len() as u32
+    pub fn take(&self) -> Vec<u32> {
+        mem::take(
+            &mut self
+                .positions
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
     }
+}
 
-    /// Moves the encoded records to the start of `into`. Returns the offset of the last record.
-    #[napi]
-    pub fn copy_into(&self, mut into: Uint8ArraySlice<'_>) -> u32 {
-        let framed = mem::take(&mut *self.lock());
-        // SAFETY: the caller owns the buffer exclusively, and no JavaScript runs while this function writes to it.
-        let into = unsafe { into.as_mut() };
-        into[..framed.bytes.len()].copy_from_slice(&framed.bytes);
-        framed.last_start as u32
-    }
-
-    #[napi]
-    pub fn clear(&self) {
-        *self.lock() = FramedBuffer::default();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FramedBuffer> {
-        self.framed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// Sends the replies to one call in `bytes[0, length)`, in order with the parts that `FetchedParts` sends.
+#[napi]
+pub fn reply_in_order(bytes: &[u8], length: u32) {
+    edge::reply_to_call(bytes[..length as usize].to_vec(), false);
 }
 
 /// The first revision that a verification reads, and its limits.
@@ -393,10 +400,11 @@ impl RecordVerifier {
     }
 }
 
-fn record_refs(state: &RecordSnapshot, table: &[u32], bytes: &[u8]) -> RecordRefs {
+fn record_refs(state: &RecordSnapshot, table: &[u32], bytes: &[u8], tag: u8) -> RecordRefs {
     RecordRefs {
         table: table.to_vec(),
         bytes: bytes.to_vec(),
+        tag,
         records: state.records.clone(),
     }
 }

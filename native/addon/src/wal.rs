@@ -1,7 +1,7 @@
 //! N-API bindings for the WAL (`etcd_core::wal`) and for CRC-32C. `src/platform/native/wal.ts` declares the same names.
 
 use crate::wake::{Wake, wake_function};
-use etcd_core::wal::{Observer, Options, OsDisk, Recovered, Replay, Wal, WalError};
+use etcd_core::wal::{EntryRange, Observer, Options, OsDisk, Recovered, Replay, Wal, WalError};
 use napi::bindgen_prelude::{
     AsyncTask, BigInt, Env, Error, Float64ArraySlice, Function, Result, Task, Uint8Array, Unknown,
 };
@@ -320,6 +320,25 @@ impl WalHandle {
         self.wal.release(index as u64);
     }
 
+    /// See `Wal::read`.
+    #[napi]
+    pub fn read(&self, first: f64, last: f64, term: f64, bytes: f64) -> AsyncTask<ReadTask> {
+        AsyncTask::new(ReadTask {
+            wal: self.wal.clone(),
+            range: EntryRange {
+                first: first as u64,
+                last: last as u64,
+                term: term as u64,
+            },
+            bytes: bytes as usize,
+        })
+    }
+
+    #[napi]
+    pub fn held_bytes(&self) -> f64 {
+        self.wal.held_bytes() as f64
+    }
+
     #[napi]
     pub fn room(&self) -> WalRoom {
         let room = self.wal.room();
@@ -380,6 +399,26 @@ impl Task for ReplayTask {
 
     fn resolve(&mut self, _env: Env, chunk: Vec<u8>) -> Result<Uint8Array> {
         Ok(chunk.into())
+    }
+}
+
+pub struct ReadTask {
+    wal: Arc<Wal>,
+    range: EntryRange,
+    bytes: usize,
+}
+
+impl Task for ReadTask {
+    type Output = Vec<u8>;
+    type JsValue = Uint8Array;
+
+    fn compute(&mut self) -> Result<Vec<u8>> {
+        let records = self.wal.read(self.range, self.bytes);
+        records.map_err(|error| to_js(&error))
+    }
+
+    fn resolve(&mut self, _env: Env, records: Vec<u8>) -> Result<Uint8Array> {
+        Ok(records.into())
     }
 }
 

@@ -51,6 +51,7 @@ fn launch(
     args: Vec<OsString>,
     auxiliary: AuxiliaryVector,
 ) -> io::Result<Infallible> {
+    host::hide_forbidden_clone3();
     let payload = Payload::open()?;
     let mut settings = Settings::inherited();
     // A child process that etcd-ts starts with `process.execPath` names its script, and has a prepared environment.
@@ -62,11 +63,14 @@ fn launch(
         script = Some(format!("{ROOT}/dist/bin/{command}"));
     }
 
-    let preload = payload.write_preload()?;
+    let snapshot = (settings.is_member.then(|| payload.write_snapshot())).transpose()?;
+    let snapshot_flag = snapshot.map(|fd| format!("--snapshot-blob=/proc/self/fd/{fd}"));
+    let preload = payload.write_preload(snapshot)?;
     // By default, Node.js would resolve the script's path to the name of a deleted file. Nothing after "--" is an option
     // of Node.js.
     let fixed = ["--preserve-symlinks-main", "--", &preload];
     let mut argv = vec![invoked_as.as_bytes()];
+    argv.extend(snapshot_flag.iter().map(String::as_bytes));
     argv.extend((settings.flags.iter().copied().chain(fixed)).map(str::as_bytes));
     argv.extend(script.iter().map(String::as_bytes));
     argv.extend(args.iter().map(|arg| arg.as_bytes()));

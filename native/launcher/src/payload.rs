@@ -13,6 +13,8 @@ pub const ROOT: &str = "/proc/self/exe";
 
 const MAGIC: &[u8; 8] = b"etcd-ts1";
 const TRAILER_BYTES: u64 = 16;
+const SNAPSHOT: &str = "dist/bundle/member.snapshot";
+const COPY_CHUNK_BYTES: usize = 64 << 10;
 
 struct Entry {
     path: String,
@@ -58,11 +60,25 @@ impl Payload {
             .unwrap_or(&self.default_command)
     }
 
+    /// Copies a member's startup snapshot (scripts/release/javascript.ts) to a memory file, which the preload script closes.
+    pub fn write_snapshot(&self) -> io::Result<RawFd> {
+        let entry = self.find(SNAPSHOT).ok_or_else(incomplete)?;
+        let mut copy = memory_file(SNAPSHOT)?;
+        for done in (0..entry.bytes).step_by(COPY_CHUNK_BYTES) {
+            let bytes = COPY_CHUNK_BYTES.min(entry.bytes - done);
+            copy.write_all(&read_at(&self.file, entry.offset + done as u64, bytes)?)?;
+        }
+        Ok(copy.into_raw_fd())
+    }
+
     /// Writes the script that gives Node.js access to the files (scripts/release/preload.ts) to a memory file, and
     /// returns its path. Each native file gets an empty memory file, which the script fills on first use.
-    pub fn write_preload(&self) -> io::Result<String> {
+    pub fn write_preload(&self, snapshot: Option<RawFd>) -> io::Result<String> {
         let fd = self.file.as_raw_fd();
-        let mut text = format!("const payload = {{ root: {ROOT:?}, fd: {fd}, files: [");
+        let snapshot = snapshot.unwrap_or(-1);
+        let mut text = format!(
+            "const payload = {{ root: {ROOT:?}, fd: {fd}, snapshotFd: {snapshot}, files: ["
+        );
         for entry in &self.entries {
             let (path, offset, bytes) = (&entry.path, entry.offset, entry.bytes);
             let copy_fd: RawFd = match entry.is_native {

@@ -18,6 +18,7 @@ fn variables(keyword: &'static str) -> impl Iterator<Item = (&'static str, &'sta
 
 pub struct Settings {
     pub flags: Vec<&'static str>,
+    pub is_member: bool,
     variables: Vec<(OsString, OsString)>,
 }
 
@@ -26,6 +27,7 @@ impl Settings {
     pub fn inherited() -> Self {
         Self {
             flags: values("flag").collect(),
+            is_member: false,
             variables: std::env::vars_os().collect(),
         }
     }
@@ -42,6 +44,7 @@ impl Settings {
         }
         let minimum_kib = values("server-address-space-kib").find_map(|text| text.parse().ok());
         host::check_address_space(minimum_kib.unwrap_or(0))?;
+        host::check_writable_memory()?;
         host::check_executable_memory()?;
         host::warn_of_fatal_calls();
         for (name, value) in variables("server-variable") {
@@ -50,6 +53,7 @@ impl Settings {
         // Node.js resets ignored signals at startup. NOHUP tells src/bin/process.ts to ignore SIGHUP again.
         self.set("NOHUP", is_hangup_ignored().then_some("1"));
         if !(args.first()).is_some_and(|arg| arg == "gateway" || arg == "grpc-proxy") {
+            self.is_member = true;
             self.flags.extend(values("member-flag"));
             self.set("LAUNCHER_SOCKETS", Some(&client_ports::open(args)));
         }

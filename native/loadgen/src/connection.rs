@@ -30,6 +30,8 @@ pub struct Completion {
     pub key: u64,
     /// Its grpc-status, or one of the pseudo status codes.
     pub code: u8,
+    /// Its grpc-message.
+    pub message: String,
     /// The response message, if the connection keeps responses.
     pub response: Vec<u8>,
 }
@@ -163,10 +165,10 @@ impl Connection {
             if let Some(upload) = &mut self.upload {
                 upload.handle_frame(header, payload);
             }
-            if let Some(code) = calls.handle_frame(header, payload)
+            if let Some((code, message)) = calls.handle_frame(header, payload)
                 && calls.is_open(header.stream)
             {
-                ended.push(calls.complete(header.stream, code));
+                ended.push(calls.complete(header.stream, code, message));
             }
         });
         self.continue_upload();
@@ -174,8 +176,8 @@ impl Connection {
 }
 
 impl Calls {
-    /// Processes a frame. Returns the status code if the frame ends its request.
-    fn handle_frame(&mut self, header: Header, payload: &[u8]) -> Option<u8> {
+    /// Processes a frame. Returns the status code and message if the frame ends its request.
+    fn handle_frame(&mut self, header: Header, payload: &[u8]) -> Option<(u8, String)> {
         let ends = header.has(END_STREAM);
         match header.kind {
             kind::DATA => {
@@ -183,17 +185,17 @@ impl Calls {
                     let at = self.index_of(header.stream);
                     self.pending[at].data.extend_from_slice(payload);
                 }
-                ends.then_some(NO_STATUS)
+                ends.then_some((NO_STATUS, String::new()))
             }
             kind::HEADERS => {
                 assert!(
                     header.has(END_HEADERS),
                     "CONTINUATION frames are not supported"
                 );
-                let code = read_status(&mut self.decoder, payload);
-                ends.then(|| code.unwrap_or(NO_STATUS))
+                let status = read_status(&mut self.decoder, payload);
+                ends.then_some((status.code.unwrap_or(NO_STATUS), status.message))
             }
-            kind::RST_STREAM => Some(RESET),
+            kind::RST_STREAM => Some((RESET, String::new())),
             _ => None,
         }
     }
@@ -208,7 +210,7 @@ impl Calls {
     }
 
     /// Completes the request on this stream.
-    fn complete(&mut self, stream: u32, code: u8) -> Completion {
+    fn complete(&mut self, stream: u32, code: u8, message: String) -> Completion {
         let at = self.index_of(stream);
         let pending = &mut self.pending[at];
         let begin = std::mem::replace(&mut pending.begin, ENDED);
@@ -223,6 +225,7 @@ impl Calls {
             begin,
             key,
             code,
+            message,
             response,
         }
     }

@@ -52,7 +52,6 @@
 //! - `call=watch watched=one-key|each-key|all-keys|lease-keys watches=N [drained=0] [from=REVISION] [answered=FILE
 //!   ttl=N]`: see watch.rs. The last file is the one written by a `grant` run.
 //! - `call=kubernetes [event-ttl=3600]`: simulates a kube-apiserver; see kubernetes/mod.rs.
-//! - `call=move-bytes dir=DIR [in-flight=1]`: measures the kernel and the disk without a server; see move_bytes/mod.rs.
 
 mod arrivals;
 mod calls;
@@ -61,7 +60,6 @@ mod cpu_time;
 mod grpc_status;
 mod http2;
 mod kubernetes;
-mod move_bytes;
 mod protobuf;
 mod request;
 mod run;
@@ -87,15 +85,6 @@ fn main() {
         eprintln!("{}", message.unwrap_or("unexpected error"));
     }));
     let arguments = Arguments::read();
-    if arguments.text("call") == "move-bytes" {
-        return move_bytes::run(&move_bytes::Settings {
-            dir: arguments.text("dir").into(),
-            value_bytes: arguments.number("value-bytes", 256) as usize,
-            rate: arguments.number("rate", 0),
-            in_flight: arguments.number("in-flight", 1) as usize,
-            measure: arguments.milliseconds("measure-ms", 4000),
-        });
-    }
     let addresses = arguments.addresses();
     let address = addresses[0];
     if arguments.0.contains_key("server-name") {
@@ -268,7 +257,11 @@ fn json(outcome: &Outcome) -> String {
     let failed: Vec<String> = outcome
         .failed
         .iter()
-        .map(|(code, count)| format!("\"{code}\":{count}"))
+        .map(|((code, message), count)| {
+            let printable = message.replace(|each: char| !matches!(each, ' '..='~'), "?");
+            let escaped = printable.replace('\\', "%5C").replace('"', "%22");
+            format!("\"{code} {escaped}\":{count}")
+        })
         .collect();
     let threads: Vec<String> = outcome
         .threads

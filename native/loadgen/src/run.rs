@@ -25,6 +25,8 @@ const OPEN_STREAMS_MAX: usize = 500;
 /// The same limit for the bytes of their values.
 const OPEN_BYTES_MAX: usize = 8 << 20;
 const GRPC_OK: u8 = 0;
+/// Number of different errors after which failures are counted only by their status.
+const MESSAGES_MAX: usize = 100;
 /// Interval between checks of `while_file`.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -73,8 +75,8 @@ pub struct Outcome {
     pub completed: u64,
     /// Number of successful requests overall, including warm-up and drain.
     pub succeeded_total: u64,
-    /// Failures by gRPC status, or by one of the pseudo status codes in connection.rs.
-    pub failed: BTreeMap<u8, u64>,
+    /// Failures by gRPC status, or by one of the pseudo status codes in connection.rs, and by message.
+    pub failed: BTreeMap<(u8, String), u64>,
     /// Number of requests without a response at the end.
     pub unfinished: u64,
     /// The longest time after the warm-up, in ns, in which a request was waiting and none succeeded.
@@ -120,7 +122,7 @@ struct Run<'a> {
     pause_max: u64,
     completed: u64,
     succeeded_total: u64,
-    failed: BTreeMap<u8, u64>,
+    failed: BTreeMap<(u8, String), u64>,
     latencies: Vec<u32>,
     response_times: Vec<u64>,
     timeline: Vec<u64>,
@@ -213,7 +215,11 @@ impl<'a> Run<'a> {
         let now = self.now();
         let mut ended = std::mem::take(&mut self.ended);
         for Completion {
-            begin, key, code, ..
+            begin,
+            key,
+            code,
+            message,
+            ..
         } in ended.drain(..)
         {
             if code == GRPC_OK {
@@ -222,7 +228,12 @@ impl<'a> Run<'a> {
                     *response_time = cpu_time::epoch_us();
                 }
             } else {
-                *self.failed.entry(code).or_default() += 1;
+                let message = if self.failed.len() < MESSAGES_MAX {
+                    message
+                } else {
+                    String::new()
+                };
+                *self.failed.entry((code, message)).or_default() += 1;
             }
         }
         self.ended = ended;

@@ -3,9 +3,6 @@
 # Number of members: 1, 3 or 5. Changing it resizes the cluster (docs/helm.md#resize-the-cluster).
 members: 3
 
-# Only for `helm template` and GitOps tools: the size that the release had under a chart without a controller.
-legacyMembers: 3
-
 # Whether a new installation may create an empty cluster. Once it has a cluster, it never creates another.
 allowBootstrap: true
 
@@ -25,7 +22,7 @@ clusterDomain: cluster.local
 
 persistence:
   # This cannot be changed by an upgrade. If most values exceed 2 kB, allow five times the quota: the database file can
-  # then reach twice the quota, and a snapshot or defragmentation needs a copy. Containment (docs/containment.md) acts
+  # then reach twice the quota, and a snapshot or defragmentation needs a copy. Containment (docs/maintenance.md) acts
   # only while half of the quota is still free on the volume.
   size: 8Gi
   # Default: global.storageClass, or the cluster's default class.
@@ -148,3 +145,5 @@ recovery:
   member: 0
   # A backup location or snapshot file to restore to that pod's empty volume. If empty, the pod keeps its data.
   restoreFrom: ""
+  # Further flags for etcdutl snapshot restore, separated by spaces, such as "--to-revision=1234" or "--history=NAME".
+  restoreFlags: ""

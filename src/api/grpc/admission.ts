@@ -46,9 +46,8 @@ export function statusOf(core: MemberCore): MemberStatus {
 
 export function admissionOf(call: Call, status: MemberStatus, mayTokenBePending: boolean): Admission {
   const { flags } = call;
-  // The reads of the member's own health checks must work in every role and state.
+  // The member's own calls, for health checks and for canceled locks, must work in every role and state.
   const isFromClient = (flags & CallFlag.Root) === 0;
-  // The clients have been disconnected. A canceled lock call must not delete the key that its retry needs elsewhere.
   if (isFromClient && status.isOffline) return ErrWithdrawn;
   if (isFromClient && !standingAllows(status, call)) return ErrDiverged;
   if (isFromClient && !roleAllows(status, call)) return ErrNotSupportedForLearner;

@@ -4,15 +4,15 @@
  * changes, so that the main thread knows of a change before the client does.
  * Thread: main.
  */
-import { copyOf, type Logger } from "../../platform/base/index.js";
+import { copyOf, shellWord, type Logger } from "../../platform/base/index.js";
 import { isNameTooLong, passwordBytesMax, type Tokens } from "../../state/auth/index.js";
 import {
   ErrAuthFailed,
   ErrContextCanceled,
-  ErrGrantAmbiguous,
   ErrNameTooLong,
   ErrPasswordTooLong,
   EtcdError,
+  ineffectiveGrantError,
   toStatus,
 } from "../../proto/errors/index.js";
 import { callRecord } from "../../platform/native/index.js";
@@ -27,6 +27,7 @@ import {
   encodeAuthUserAddRequest,
   encodeAuthUserChangePasswordRequest,
   encodeInternalAuthenticateRequest,
+  type Permission,
   RequestField,
 } from "../../proto/index.js";
 import { anonymousCaller, type AuthListener, type EtcdServer, requestTimeoutMs } from "../../server/index.js";
@@ -52,6 +53,20 @@ interface PasswordRequest {
   readonly callId: number;
   readonly caller: number;
 }
+
+/** Returns the etcdctl command that revokes a range. No argument can hold the zero byte that marks an open range. */
+function revokeCommand(role: string, { key, rangeEnd }: Permission): string {
+  const isZero = (bytes: Uint8Array): boolean => bytes.length === 1 && bytes[0] === 0;
+  const range = isZero(rangeEnd) ? [isZero(key) ? "" : key] : rangeEnd.length === 0 ? [key] : [key, rangeEnd];
+  const words = [role, ...range].map(shellWord).join(" ");
+  return `etcdctl role revoke-permission ${isZero(rangeEnd) ? "--from-key " : ""}-- ${words}`;
+}
+
+/**
+ * Returns whether the password matches the hash of an empty one, which NUL bytes also do in bcrypt. Such a login must
+ * fail: a user has an empty password only by accident, or to log in with a certificate instead.
+ */
+const isEmptyPassword = (password: string): boolean => password.slice(0, passwordBytesMax).replaceAll("\0", "") === "";
 
 export class AuthService implements AuthListener {
   readonly #server: EtcdServer;
@@ -126,9 +141,9 @@ export class AuthService implements AuthListener {
     const { cluster, requests } = this.#server.core;
     const caller = grant.caller ?? requests.callers.own;
     const plan = cluster.isMixed === false ? grant.plan : (grant.planNextToEtcd ?? grant.plan);
-    if (plan === "never" && cluster.isMixed === true) return this.#fail(grant.callId, new ErrGrantAmbiguous());
+    const { name, perm } = decodeAuthRoleGrantPermissionRequest(grant.request);
+    if (plan === "never") return this.#fail(grant.callId, ineffectiveGrantError(revokeCommand(name, perm!)));
     if (plan === "afterRevoke") {
-      const { name, perm } = decodeAuthRoleGrantPermissionRequest(grant.request);
       const revoke = encodeAuthRoleRevokePermissionRequest({ role: name, ...perm });
       const error = requests.propose(RequestField.AuthRoleRevokePermission, revoke, 0, revoke.length, 0, caller);
       if (error !== null) return this.#fail(grant.callId, error);
@@ -162,7 +177,7 @@ export class AuthService implements AuthListener {
     const aborter = new AbortController();
     this.#verifying.set(callId, aborter);
     const verified = this.#server.passwords.verify(password, hash, aborter.signal);
-    if (!(await verified.finally(() => this.#verifying.delete(callId)))) {
+    if (!(await verified.finally(() => this.#verifying.delete(callId))) || isEmptyPassword(password)) {
       this.#logger.info("invalid password", { "user-name": user });
       this.#logger.warn("invalid authentication was requested", { user, error: ErrAuthFailed.message });
       throw new ErrAuthFailed();

@@ -163,11 +163,10 @@ export class CallAuthorizer {
   };
 
   /** Waits until this member has caught up with the cluster. Then checks the permissions of a transaction. */
-  checkTxn(done: (error: EtcdError | null) => void): void {
+  checkTxn(done: (error: EtcdError | null) => void, txn: Uint8Array = copyOf(...this.#call.request())): void {
     if (this.#held.isFull) return this.#call.fail(new ErrTooManyRequests());
     const { cluster, requests } = this.#core;
     const { caller } = this.#call.record;
-    const txn = copyOf(...this.#call.request());
     const call = this.#held.hold(this.#call.record);
     requests.checkingBytes += txn.length;
     const resume = (error: EtcdError | null): void => {

@@ -41,6 +41,7 @@ export class CallThrottle implements Throttle {
     this.#held = held;
     this.#limits = new RateLimits(requestRates(server.config), {
       counter,
+      showsNames: server.config.metricsKeyNames,
       now: server.clock.nowMs,
       after: server.clock.after,
       onSlotDue: ({ due, refused }) => {

@@ -39,7 +39,7 @@ test("rejects calls over the memory limit until others have finished", () => {
   const large = encodeLockRequest({ name: new Uint8Array(1 << 20) });
   let count = 0;
   while (calls.start(record(count, large)) === null) count++;
-  assert.ok(count > 0 && 4 * large.length * count <= 256 << 20, `${count} calls were accepted`);
+  assert.ok(count > 0 && 4 * large.length * count <= 192 << 20, `${count} calls were accepted`);
   assert.ok(calls.start(record(count, large)) instanceof ErrTooManyRequests);
   // A canceled call still counts until the HTTP thread has cleaned it up.
   calls.cancel(0);

@@ -5,17 +5,19 @@
  *
  * Thread: main. These are the hot path: requests are read in place and never decoded into objects.
  */
-import { copyOf } from "../../platform/base/index.js";
+import { copyOf, memoryBudget } from "../../platform/base/index.js";
 import {
   ErrCorrupt,
   ErrNoSpace,
   GrpcCode,
   keyIndexFullError,
   noSpaceToDeleteError,
+  previousValuesTooLargeError,
   type EtcdError,
 } from "../../proto/errors/index.js";
 import {
   decodeDeleteRangeRequest,
+  encodeTxnRequest,
   type DeleteRangeFields,
   type DeleteRangeRequest,
   type PutFields,
@@ -31,6 +33,10 @@ import { hasBackwardRange, mayBypassNoSpace, mayBypassPermissions } from "./olde
 import { KvValidator } from "./validate-kv.js";
 import { deletesOf, hasPut, isTxnReadonly, isTxnSerializable } from "./validate-txn.js";
 import type { WriteQueue } from "./write-queue.js";
+
+const { responseBytesMax } = memoryBudget();
+/** Maximum size of the fields of a DeleteRangeResponse other than the previous values. */
+const headerBytesMax = 64;
 
 export class KvHandlers {
   readonly #server: EtcdServer;
@@ -70,9 +76,35 @@ export class KvHandlers {
     const error = this.#validator.checkDeleteRange(bytes, messageStart, messageEnd);
     if (error !== undefined) return this.#call.fail(error);
     if (!throttle.admit(firstKey(this.#validator.deleteRange))) return;
+    const { prevKv, endStart, endEnd } = this.#validator.deleteRange;
+    if (prevKv && endEnd > endStart) this.#ifResponseFits(() => this.#proposeDelete());
+    else this.#proposeDelete();
+  }
+
+  #proposeDelete(): void {
     if (this.#server.core.space.admitsAnyDelete) return this.#call.propose(RequestField.DeleteRange);
-    const request = decodeDeleteRangeRequest(bytes.subarray(messageStart, messageEnd));
+    const request = decodeDeleteRangeRequest(...this.#call.request());
     this.#ifDeletesFit([request], () => this.#call.propose(RequestField.DeleteRange));
+  }
+
+  /**
+   * Runs `propose` unless the previous values of the current delete exceed the largest response. Each member has its own
+   * limit, so the entry could not be rejected when it is applied, and the client would lose those values.
+   */
+  #ifResponseFits(propose: () => void): void {
+    const request = decodeDeleteRangeRequest(copyOf(...this.#call.request()));
+    const { core } = this.#server;
+    this.#authorizer.holdFor(
+      () => core.previousBytes({ key: request.key, rangeEnd: request.rangeEnd }),
+      (bytes) => {
+        if (bytes + headerBytesMax <= responseBytesMax) return propose();
+        const error = previousValuesTooLargeError(bytes, responseBytesMax);
+        if (!this.#authorizer.isEnabled) return this.#call.fail(error);
+        // The size is shown only to a user who may read these keys.
+        const txn = encodeTxnRequest({ success: [{ request: { case: "requestDeleteRange", value: request } }] });
+        this.#authorizer.checkTxn((denial) => this.#call.fail(denial ?? error), txn);
+      },
+    );
   }
 
   txn(throttle: Throttle): void {

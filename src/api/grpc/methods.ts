@@ -4,6 +4,7 @@
  */
 import { type EtcdError, unmarshalMessageError, unmarshalRequestError } from "../../proto/errors/index.js";
 import { methods as allMethods, type MethodDescriptor } from "../../proto/index.js";
+import type { ApplyHandler } from "../../server/index.js";
 
 /**
  * Some of an RPC's calls. "serializable" applies to Range and MemberList. "serializableOrHealth" adds the read with which
@@ -15,6 +16,8 @@ export type Scope = "all" | "none" | "serializable" | "serializableOrHealth";
 interface Traits {
   /** The thread or service that receives the later events of a call, such as its cancellation. */
   readonly owner: "apply" | "http" | "auth" | "leases" | "snapshots" | "cluster" | "health";
+  /** The code that serves the calls that reach the apply thread without a Raft entry. */
+  readonly applyHandler: ApplyHandler | undefined;
   /** The calls that are served in each of these roles and standings. See `MemberStatus`. */
   readonly onLearner: Scope;
   readonly onServingLearner: Scope;
@@ -24,6 +27,8 @@ interface Traits {
   readonly local: Scope;
   /** Whether a call may wait for as long as its client does, without any further request. */
   readonly isEndless: boolean;
+  /** Whether a call is a stream that stays open until its client ends it. A shutdown does not wait for it. */
+  readonly isSubscription: boolean;
   /** Whether the request reads or writes keys, to whose prefix its load is attributed. */
   readonly namesKeys: boolean;
   /** etcd's name for the span of the operation, if it has one. */
@@ -32,12 +37,14 @@ interface Traits {
 
 const defaults: Traits = {
   owner: "apply",
+  applyHandler: undefined,
   onLearner: "none",
   onServingLearner: "all",
   whileDisputed: "none",
   whileQuarantined: "none",
   local: "none",
   isEndless: false,
+  isSubscription: false,
   namesKeys: false,
   span: undefined,
 };
@@ -51,6 +58,7 @@ const changesCluster = { owner: "cluster", onServingLearner: "none" } as const;
 
 const table = {
   "/etcdserverpb.KV/Range": {
+    applyHandler: "range",
     namesKeys: true,
     span: "range",
     onLearner: "serializable",
@@ -58,48 +66,53 @@ const table = {
   },
   "/etcdserverpb.KV/Put": { namesKeys: true, span: "put" },
   "/etcdserverpb.KV/DeleteRange": { namesKeys: true, span: "delete_range" },
-  "/etcdserverpb.KV/Txn": { namesKeys: true, span: "txn" },
-  "/etcdserverpb.KV/RangeStream": { namesKeys: true },
+  "/etcdserverpb.KV/Txn": { applyHandler: "txn", namesKeys: true, span: "txn" },
+  "/etcdserverpb.KV/RangeStream": { applyHandler: "rangeStream", namesKeys: true },
   "/etcdserverpb.KV/Compact": { span: "compact" },
   "/etcdserverpb.Lease/LeaseGrant": { span: "lease_grant" },
   "/etcdserverpb.Lease/LeaseRevoke": { span: "lease_revoke" },
-  "/etcdserverpb.Lease/LeaseKeepAlive": { owner: "leases" },
+  "/etcdserverpb.Lease/LeaseKeepAlive": { owner: "leases", isSubscription: true },
   "/etcdserverpb.Lease/LeaseTimeToLive": {},
   "/etcdserverpb.Lease/LeaseLeases": {},
   "/etcdserverpb.Maintenance/Alarm": {},
-  "/etcdserverpb.Maintenance/Status": { ...diagnostic, onLearner: "all" },
-  "/etcdserverpb.Maintenance/Hash": diagnostic,
-  "/etcdserverpb.Maintenance/HashKV": diagnostic,
+  "/etcdserverpb.Maintenance/Status": { ...diagnostic, applyHandler: "status", onLearner: "all" },
+  "/etcdserverpb.Maintenance/Hash": { ...diagnostic, applyHandler: "hash" },
+  "/etcdserverpb.Maintenance/HashKV": { ...diagnostic, applyHandler: "hashKv" },
   "/etcdserverpb.Maintenance/Snapshot": { owner: "snapshots", onLearner: "all", local: "all" },
-  "/etcdserverpb.Maintenance/Defragment": { local: "all" },
+  "/etcdserverpb.Maintenance/Defragment": { applyHandler: "defragment", local: "all" },
   "/etcdserverpb.Maintenance/MoveLeader": { ...endsDispute, owner: "cluster", local: "all" },
   "/etcdserverpb.Maintenance/Downgrade": changesCluster,
-  "/etcdserverpb.Cluster/MemberList": { ...endsDispute, whileQuarantined: "serializable", local: "serializable" },
+  "/etcdserverpb.Cluster/MemberList": {
+    ...endsDispute,
+    applyHandler: "memberList",
+    whileQuarantined: "serializable",
+    local: "serializable",
+  },
   "/etcdserverpb.Cluster/MemberAdd": changesCluster,
   "/etcdserverpb.Cluster/MemberRemove": { ...changesCluster, ...endsDispute },
   "/etcdserverpb.Cluster/MemberUpdate": changesCluster,
   "/etcdserverpb.Cluster/MemberPromote": changesCluster,
-  "/etcdserverpb.Auth/Authenticate": { ...endsDispute, owner: "auth" },
-  "/etcdserverpb.Auth/AuthStatus": {},
+  "/etcdserverpb.Auth/Authenticate": { ...endsDispute, applyHandler: "authenticate", owner: "auth" },
+  "/etcdserverpb.Auth/AuthStatus": { applyHandler: "authStatus" },
   "/etcdserverpb.Auth/AuthEnable": {},
   "/etcdserverpb.Auth/AuthDisable": {},
   "/etcdserverpb.Auth/UserAdd": {},
-  "/etcdserverpb.Auth/UserGet": {},
-  "/etcdserverpb.Auth/UserList": {},
+  "/etcdserverpb.Auth/UserGet": { applyHandler: "userGet" },
+  "/etcdserverpb.Auth/UserList": { applyHandler: "userList" },
   "/etcdserverpb.Auth/UserDelete": {},
   "/etcdserverpb.Auth/UserChangePassword": {},
   "/etcdserverpb.Auth/UserGrantRole": {},
   "/etcdserverpb.Auth/UserRevokeRole": {},
   "/etcdserverpb.Auth/RoleAdd": {},
-  "/etcdserverpb.Auth/RoleGet": {},
-  "/etcdserverpb.Auth/RoleList": {},
+  "/etcdserverpb.Auth/RoleGet": { applyHandler: "roleGet" },
+  "/etcdserverpb.Auth/RoleList": { applyHandler: "roleList" },
   "/etcdserverpb.Auth/RoleDelete": {},
-  "/etcdserverpb.Auth/RoleGrantPermission": {},
+  "/etcdserverpb.Auth/RoleGrantPermission": { applyHandler: "grant" },
   "/etcdserverpb.Auth/RoleRevokePermission": {},
-  "/etcdserverpb.Watch/Watch": { isEndless: true },
+  "/etcdserverpb.Watch/Watch": { applyHandler: "watch", isEndless: true, isSubscription: true },
   "/tenantspb.Tenants/Change": {},
-  "/tenantspb.Tenants/List": {},
-  "/usagepb.Usage/List": {},
+  "/tenantspb.Tenants/List": { applyHandler: "tenantList" },
+  "/usagepb.Usage/List": { applyHandler: "usage" },
   "/loadpb.Load/List": { onLearner: "all", local: "all" },
   "/withdrawalpb.Withdrawal/Drain": { owner: "cluster", local: "all" },
   "/withdrawalpb.Withdrawal/Undrain": { owner: "cluster", local: "all" },
@@ -111,11 +124,11 @@ const table = {
   "/v3electionpb.Election/Campaign": { owner: "http", isEndless: true },
   "/v3electionpb.Election/Proclaim": { owner: "http" },
   "/v3electionpb.Election/Leader": { owner: "http" },
-  "/v3electionpb.Election/Observe": { owner: "http", isEndless: true },
+  "/v3electionpb.Election/Observe": { owner: "http", isEndless: true, isSubscription: true },
   "/v3electionpb.Election/Resign": { owner: "http" },
   "/grpc.health.v1.Health/Check": diagnostic,
   "/grpc.health.v1.Health/List": diagnostic,
-  "/grpc.health.v1.Health/Watch": { ...diagnostic, owner: "health" },
+  "/grpc.health.v1.Health/Watch": { ...diagnostic, owner: "health", isSubscription: true },
 } as const satisfies Record<string, Partial<Traits>>;
 
 /** Path of a served RPC. */

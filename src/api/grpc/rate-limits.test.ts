@@ -24,6 +24,7 @@ class Harness {
 
   constructor(prefixRates: readonly string[], userRates: readonly string[] = []) {
     this.#limits = new RateLimits(requestRates({ prefixRates, userRates }), {
+      showsNames: true,
       counter: this.registry.counterVector("etcd_rate_limited_requests_total"),
       now: () => this.now,
       after: (milliseconds, run) => this.#timers.push({ atMs: this.now + milliseconds, run }),

@@ -36,6 +36,8 @@ interface TimeSlot {
 interface RateLimitsOptions {
   /** Labels: `limit` and `outcome`. */
   readonly counter: Metric<Value>;
+  /** Whether the counter may name prefixes and users. */
+  readonly showsNames: boolean;
   readonly now: () => number;
   /** Schedules a one-shot timer that does not keep the process alive. */
   readonly after: (milliseconds: number, run: () => void) => void;
@@ -55,7 +57,7 @@ export class RateLimits {
   readonly #slots = new Map<number, TimeSlot>();
 
   constructor(rates: readonly RequestRate[], options: RateLimitsOptions) {
-    this.#localLimits = rates.map((rate) => new Limit(rate, options.counter));
+    this.#localLimits = rates.map((rate) => new Limit(rate, options));
     this.#options = options;
     this.#enforce(this.#localLimits);
   }
@@ -75,7 +77,7 @@ export class RateLimits {
       const of = user === "" ? "prefix" : "user";
       return [{ of, name: Buffer.from(user === "" ? prefix : user), perSecond }];
     });
-    this.#enforce([...this.#localLimits, ...rates.map((rate) => new Limit(rate, this.#options.counter))]);
+    this.#enforce([...this.#localLimits, ...rates.map((rate) => new Limit(rate, this.#options))]);
   }
 
   #enforce(limits: readonly Limit[]): void {
@@ -137,9 +139,9 @@ class Limit {
   /** The result of the last call to `weigh`. */
   #weight = 0;
 
-  constructor(rate: RequestRate, counter: Metric<Value>) {
+  constructor(rate: RequestRate, { counter, showsNames }: Pick<RateLimitsOptions, "counter" | "showsNames">) {
     this.rate = rate;
-    const limit = `${rate.of} ${rate.name.toString()}`;
+    const limit = showsNames ? `${rate.of} ${rate.name.toString()}` : rate.of;
     this.delayed = counter.with({ limit, outcome: "delayed" });
     this.refused = counter.with({ limit, outcome: "refused" });
   }

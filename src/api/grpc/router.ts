@@ -21,6 +21,8 @@ import {
   AuthEnableRequestDescriptor,
   AuthenticateRequestDescriptor,
   AlarmAction,
+  type AlarmRequest,
+  AlarmType,
   AuthRoleAddRequestDescriptor,
   AuthRoleDeleteRequestDescriptor,
   AuthRoleGetRequestDescriptor,
@@ -41,6 +43,7 @@ import {
   decodeMemberListRequest,
   decodeUsageRequest,
   DefragmentRequestDescriptor,
+  encodeAlarmRequest,
   encodeLoadResponse,
   HashKVRequestDescriptor,
   HashRequestDescriptor,
@@ -62,6 +65,7 @@ import {
   validate,
 } from "../../proto/index.js";
 import { type EtcdServer, InternalOp, Permission } from "../../server/index.js";
+import { diskAlarmIdOf } from "../../state/membership/index.js";
 import type { LoadAccounts } from "../load/load-accounts.js";
 import { AuthService } from "./auth-service.js";
 import type { CallAuthorizer } from "./call-authorizer.js";
@@ -388,12 +392,25 @@ export class Router {
     const propose = (): void => {
       if (isFatalAlarm(request, this.#server.core.clusterVersion))
         this.#call.fail(new EtcdError(GrpcCode.InvalidArgument, "etcdserver: unknown alarm type"));
+      else if (action === AlarmAction.DEACTIVATE && request.alarm === AlarmType.NOSPACE) this.#disarmNoSpace(request);
       else if (action >= 0 && action <= alarmActionMax) this.#call.propose(RequestField.Alarm);
       // An unknown action crashes an etcd member, so none is ever proposed.
       else this.#call.fail(new EtcdError(GrpcCode.InvalidArgument, "etcdserver: unknown alarm action"));
     };
     if (action !== AlarmAction.GET) this.#authorizer.ifAdministrator(propose);
     else if (this.#authorizer.requireUser()) propose();
+  }
+
+  /** Clients see a member's disk alarm under the member's own ID, so a request with that ID clears both alarms. */
+  #disarmNoSpace(request: AlarmRequest): void {
+    const { space, requests } = this.#server.core;
+    const memberID = diskAlarmIdOf(request.memberID);
+    if (!space.isRaisedFor(memberID)) return this.#call.propose(RequestField.Alarm);
+    if (space.isRaisedFor(request.memberID)) requests.enqueueInternal(RequestField.Alarm, encodeAlarmRequest(request));
+    const message = encodeAlarmRequest({ ...request, memberID });
+    const { callId, caller } = this.#call.record;
+    const error = requests.propose(RequestField.Alarm, message, 0, message.length, callId, caller);
+    if (error !== null) this.#call.fail(error);
   }
 
   #memberList(): void {
@@ -414,9 +431,10 @@ export class Router {
     this.#authorizer.ifAdministrator(() => {
       if (this.#load === null)
         return this.#call.fail(new EtcdError(GrpcCode.Unimplemented, "etcdserver: load accounting is disabled"));
-      const { clusterId, memberId, core, replies } = this.#server;
+      const { clusterId, memberId, core, replies, containment } = this.#server;
       const header = { clusterId, memberId, raftTerm: core.term };
-      replies.respond(this.#call.record.callId, encodeLoadResponse({ header, ...this.#load.report() }));
+      const response = { header, ...this.#load.report(), growingPrefix: containment?.prefix };
+      replies.respond(this.#call.record.callId, encodeLoadResponse(response));
     });
   }
 

@@ -7,6 +7,7 @@
  */
 import {
   campaign,
+  Holders,
   leader,
   lock,
   observe,
@@ -15,7 +16,7 @@ import {
   unlock,
   type ConcurrencyClient,
 } from "../../client/concurrency/index.js";
-import { EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import { ErrStopped, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import { MetadataTag, ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import {
   decodeCampaignRequest,
@@ -76,7 +77,9 @@ export class ConcurrencyCalls {
   readonly #options: ConcurrencyCallsOptions;
   readonly #methods: ReadonlyMap<string, number>;
   readonly #running = new Map<number, RunningCall>();
+  readonly #holders = new Holders();
   readonly #writer = new ReplyBatchWriter();
+  #isStopping = false;
 
   constructor(options: ConcurrencyCallsOptions) {
     this.#options = options;
@@ -100,6 +103,12 @@ export class ConcurrencyCalls {
     running?.writable();
   }
 
+  /** Fails the calls that are still waiting when the member stops, which deletes their keys. */
+  endAll(): void {
+    this.#isStopping = true;
+    for (const callId of this.#running.keys()) this.cancel(callId);
+  }
+
   writable(callId: number): void {
     this.#running.get(callId)?.writable();
   }
@@ -113,7 +122,7 @@ export class ConcurrencyCalls {
       else this.#respond(call.id, await unaryMethods[path]!(client, call.message));
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      this.#end(call.id, error);
+      this.#end(call.id, this.#isStopping ? new ErrStopped() : error);
     }
   }
 
@@ -125,7 +134,7 @@ export class ConcurrencyCalls {
       this.#flush();
       await drained;
     }
-    this.#end(id, undefined);
+    this.#end(id, this.#isStopping ? new ErrStopped() : undefined);
   }
 
   #clientOf({ flags, token, connectionId }: ConcurrencyCall, signal: AbortSignal): MemberClient {
@@ -134,6 +143,7 @@ export class ConcurrencyCalls {
     return new MemberClient(client, {
       methods: this.#methods,
       caller: { flags, metadata, connectionId },
+      holders: this.#holders,
       signal,
       messageBytesMax,
     });

@@ -79,6 +79,7 @@ export interface ConcurrencyCall {
 export type ConcurrencyMessage =
   | { readonly kind: "call"; readonly call: ConcurrencyCall }
   | { readonly kind: "cancelCall"; readonly id: number }
+  | { readonly kind: "endCalls" }
   | { readonly kind: "writableCall"; readonly id: number };
 
 export type ToHttpWorker =

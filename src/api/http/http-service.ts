@@ -163,6 +163,9 @@ export class HttpService {
       case "cancelCall":
         this.#concurrency.cancel(message.id);
         break;
+      case "endCalls":
+        this.#concurrency.endAll();
+        break;
       case "writableCall":
         this.#concurrency.writable(message.id);
         break;

@@ -66,6 +66,21 @@ const decided = { ...unknownState, hasLeader: true, clusterVersion: "3.7.0", sto
 const versions = '{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}';
 const undecided = '{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}';
 
+test("keeps trying to start for as long as that fails", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  // No thread can start while its data cannot be cloned.
+  const corsOrigins = [Symbol() as never];
+  const starting = start({ socketPath: join(dir, "late"), corsOrigins });
+  for (let second = 0; second < 100; second++) t.mock.timers.tick(1000);
+  corsOrigins.pop();
+  t.mock.timers.tick(1000);
+  t.mock.timers.reset();
+  const thread = await starting;
+  thread.setState(decided);
+  assert.equal(await httpGet(join(dir, "late"), "/version"), versions);
+  await thread.close();
+});
+
 test("listens on its sockets, and closes them", async () => {
   const [socketPath, metricsSocketPath] = [join(dir, "both"), join(dir, "metrics")];
   const thread = await start({ socketPath, metricsSocketPath });

@@ -37,8 +37,8 @@ export interface HttpThreadOptions {
   /** Called when a call that was handed over has ended. */
   readonly onCallEnded: (callId: number) => void;
   readonly onBusy?: () => void;
-  /** Number of attempts to start the worker. Default: `startAttemptsMax`. */
-  readonly startAttempts?: number;
+  /** Whether to fail if the worker cannot start. By default, the start is repeated until it succeeds. */
+  readonly isOptional?: boolean;
   readonly logger: Logger;
   readonly onFailure: (error: Error) => void;
 }
@@ -47,8 +47,8 @@ export interface HttpThreadOptions {
 const stackSizeMb = 16;
 const historyTimeoutMs = 3000;
 const startRetryMs = 1000;
-/** Number of attempts to start the worker. It also limits the time for which messages are queued. */
-const startAttemptsMax = 60;
+/** Number of queued messages from which the results of probes, which only feed metrics, are dropped. */
+const queuedProbesMax = 1000;
 
 export class HttpThread {
   readonly #options: HttpThreadOptions;
@@ -79,15 +79,15 @@ export class HttpThread {
         resolve();
       };
     });
-    this.#start(1);
+    this.#start();
   }
 
-  #start(attempt: number): void {
+  #start(): void {
     if (this.#isClosing) return;
     const retry = (error: Error): void => {
-      if (attempt === (this.#options.startAttempts ?? startAttemptsMax)) return this.#fail(error);
+      if (this.#options.isOptional === true) return this.#fail(error);
       this.#options.logger.warn("failed to start the HTTP thread; retrying", { error: error.message });
-      setTimeout(() => this.#start(attempt + 1), startRetryMs).unref();
+      setTimeout(() => this.#start(), startRetryMs).unref();
     };
     try {
       const options = { workerData: this.#options.data, resourceLimits: { stackSizeMb } };
@@ -116,7 +116,10 @@ export class HttpThread {
 
   /** Sends the member's current state to the worker, which then serves health probes and, if `acceptsCalls`, everything else. */
   setState(state: ServerState, acceptsCalls = true): void {
-    this.#post({ kind: "state", state, acceptsCalls });
+    const message = { kind: "state", state, acceptsCalls } as const;
+    const outdated = this.#queued.find(([{ kind }]) => kind === "state");
+    if (outdated === undefined) this.#post(message);
+    else outdated[0] = message;
   }
 
   /** Enables or disables the worker's debug logging. */
@@ -126,7 +129,7 @@ export class HttpThread {
 
   /** Adds the outcome of a probe that the main thread served to the worker's metrics. */
   recordProbe(result: ProbeResult): void {
-    this.#post({ kind: "probed", result });
+    if (this.#queued.length < queuedProbesMax) this.#post({ kind: "probed", result });
   }
 
   /** Hands over a call or one of its later events. Ownership of `transfer` passes to the worker. */

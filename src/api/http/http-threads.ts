@@ -58,7 +58,7 @@ export class HttpThreads {
 
   #startFurther(own: GatewayThreadData): HttpThread {
     const data = { ...this.#options.data, ...own, metricsSocketPath: undefined, logsDebug: this.#logsDebug };
-    const worker = new HttpThread({ ...this.#options, data, startAttempts: 1 });
+    const worker = new HttpThread({ ...this.#options, data, isOptional: true });
     if (this.#state !== undefined) worker.setState(...this.#state);
     return worker;
   }

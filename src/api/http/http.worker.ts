@@ -1,7 +1,7 @@
 /** Entry point of the HTTP thread. Connects its MessagePort and the addon to `HttpService`. */
 import { parentPort, workerData } from "node:worker_threads";
 import { assert, nameThread } from "../../platform/base/index.js";
-import { addProcessMetrics, registry } from "../../platform/metrics/index.js";
+import { addCapacityMetrics, addProcessMetrics, registry } from "../../platform/metrics/index.js";
 import { gatewaySubmit, Mailbox, replyBatch } from "../../platform/native/index.js";
 import type { FromHttpWorker, HttpWorkerData, ToHttpWorker } from "./http-messages.js";
 import { HttpService } from "./http-service.js";
@@ -10,6 +10,7 @@ import { ReplyInbox } from "./reply-inbox.js";
 assert(parentPort !== null, "http.worker runs as a worker only");
 nameThread("http");
 addProcessMetrics(registry);
+addCapacityMetrics(registry);
 const port = parentPort;
 port.postMessage({ kind: "loaded" } satisfies FromHttpWorker);
 const data = workerData as HttpWorkerData;

@@ -2,9 +2,19 @@
  * The client through which locks and elections call the member. Its calls reach the main thread with the original
  * caller's identity, but are not counted as client calls, because etcd's server makes them without gRPC.
  */
+import { setTimeout as delay } from "node:timers/promises";
 import { assert } from "../../platform/base/index.js";
-import type { ConcurrencyClient } from "../../client/concurrency/index.js";
-import { ErrContextCanceled, ErrRequestTooLarge, EtcdError, GrpcCode } from "../../proto/errors/index.js";
+import type { ConcurrencyClient, Holders, TxnOptions } from "../../client/concurrency/index.js";
+import { CallFlag } from "../../platform/native/index.js";
+import {
+  ErrContextCanceled,
+  ErrProposalDropped,
+  ErrRequestTooLarge,
+  ErrStopped,
+  ErrTooManyRequests,
+  EtcdError,
+  GrpcCode,
+} from "../../proto/errors/index.js";
 import {
   decodeDeleteRangeResponse,
   decodeLeaseGrantResponse,
@@ -45,6 +55,7 @@ interface MemberClientOptions {
   /** Method indices by path. */
   readonly methods: ReadonlyMap<string, number>;
   readonly caller: Caller;
+  readonly holders: Holders;
   /** Aborted when the caller cancels. */
   readonly signal: AbortSignal;
   /** Maximum message size that the main thread accepts. */
@@ -52,6 +63,12 @@ interface MemberClientOptions {
 }
 
 const emptyMessage: Uint8Array = new Uint8Array(0);
+const undoRetryMs = 500;
+
+function isTransient(error: unknown): boolean {
+  if (error instanceof ErrProposalDropped || error instanceof ErrTooManyRequests) return true;
+  return error instanceof EtcdError && error.code === GrpcCode.Unavailable && !(error instanceof ErrStopped);
+}
 
 export class MemberClient implements ConcurrencyClient {
   readonly #calls: CallClient;
@@ -66,6 +83,10 @@ export class MemberClient implements ConcurrencyClient {
     return this.#options.signal.aborted;
   }
 
+  get holders(): Holders {
+    return this.#options.holders;
+  }
+
   async range(request: RangeRequestInit): Promise<RangeResponse> {
     return decodeRangeResponse(await this.#unary("range", encodeRangeRequest(request)));
   }
@@ -74,8 +95,9 @@ export class MemberClient implements ConcurrencyClient {
     return decodeDeleteRangeResponse(await this.#unary("deleteRange", encodeDeleteRangeRequest(request)));
   }
 
-  async txn(request: TxnRequestInit): Promise<TxnResponse> {
-    return decodeTxnResponse(await this.#unary("txn", encodeTxnRequest(request)));
+  async txn(request: TxnRequestInit, options?: TxnOptions): Promise<TxnResponse> {
+    const message = encodeTxnRequest(request);
+    return decodeTxnResponse(await (options?.isUndo === true ? this.#undo(message) : this.#unary("txn", message)));
   }
 
   async grantLease(request: LeaseGrantRequestInit): Promise<LeaseGrantResponse> {
@@ -101,6 +123,22 @@ export class MemberClient implements ConcurrencyClient {
     } finally {
       signal.removeEventListener("abort", cancelWatch);
       cancelWatch();
+    }
+  }
+
+  /**
+   * Runs a transaction as the member, because the caller's token may have expired, and its certificate is forgotten with
+   * its connection. After a cancellation, no caller is left to handle a failure, so it is repeated.
+   */
+  async #undo(message: Uint8Array): Promise<Uint8Array> {
+    const call = { ...this.#call("txn", this.#checkSize(message)), flags: CallFlag.Root, metadata: [] };
+    for (;;) {
+      try {
+        return await this.#calls.start(call).reply;
+      } catch (error) {
+        if (!this.isCanceled || !isTransient(error)) throw error;
+      }
+      await delay(undoRetryMs, undefined, { ref: false });
     }
   }
 

@@ -83,6 +83,37 @@ test("CORS: allows any origin, or only the listed ones", async () => {
   assert.deepEqual([foreign?.status, header(foreign, "Access-Control-Allow-Origin")], [200, undefined]);
 });
 
+test("serves API requests and WebSockets only to listed origins, and to its own address", async () => {
+  const upgrade = {
+    upgrade: "websocket",
+    connection: "Upgrade",
+    "sec-websocket-version": "13",
+    "sec-websocket-key": "dGhlIHNhbXBsZSBub25jZQ==",
+  };
+  const cases: readonly (readonly [Record<string, string>, boolean, Parameters<typeof setUp>[0]?])[] = [
+    [{ host: "etcd.example:2379" }, true],
+    [{ host: "localhost:2379", origin: "https://other.example" }, false],
+    [{ host: "localhost:2379", origin: "http://localhost:3000" }, false],
+    [{ host: "localhost:2379", origin: "null" }, false],
+    [{ host: "localhost:2379", origin: "http://localhost:2379" }, true],
+    [{ host: "10.0.0.1:2379", origin: "http://10.0.0.1:2379" }, true],
+    [{ host: "[::1]:2379", origin: "http://[::1]:2379" }, true],
+    [{ host: "rebound.example:2379", origin: "http://rebound.example:2379" }, false],
+    [{ host: "etcd.example", origin: "https://etcd.example", tls: "anonymous" }, true],
+    [{ host: "etcd.example:1", origin: "http://etcd.example:1" }, true, { hostWhitelist: ["etcd.example"] }],
+    [{ host: "localhost:2379", origin: "http://a" }, true, { corsOrigins: ["http://a"] }],
+    [{ host: "localhost:2379", origin: "http://b" }, false, { corsOrigins: ["http://a"] }],
+    [{ host: "localhost:2379", origin: "http://b" }, true, { corsOrigins: ["*"] }],
+  ];
+  for (const [headers, isAllowed, options] of cases) {
+    const { router, calls } = setUp({ corsOrigins: [], ...options });
+    const response = await router.handle(request("POST", "/v3beta/kv/range", headers, "{}"));
+    const hasSocket = router.acceptsWebSocket(request("GET", "/v3/watch", { ...headers, ...upgrade }));
+    const expected = isAllowed ? [200, 1, true] : [403, 0, false];
+    assert.deepEqual([response?.status, calls.length, hasSocket], expected, JSON.stringify(headers));
+  }
+});
+
 test("rejects unknown Host headers with an explanation", async () => {
   const { router } = setUp({ hostWhitelist: ["localhost", "::1"] });
   for (const host of ["localhost", "localhost:2379", "[::1]:2379"]) {

@@ -1,7 +1,9 @@
 /**
  * Routes HTTP requests, with etcd's steps in etcd's order: rewrite legacy gateway paths, reject unknown Host headers,
- * add CORS headers, respond to OPTIONS, redirect non-canonical paths, and then run the handler.
+ * add CORS headers, respond to OPTIONS, redirect non-canonical paths, and then run the handler. Unlike etcd, it rejects
+ * API requests from foreign origins, because a browser sends a simple POST or opens a WebSocket without asking first.
  */
+import { isIP } from "node:net";
 import { quoteText, type Logger } from "../../platform/base/index.js";
 import {
   type BodyUse,
@@ -86,7 +88,7 @@ export class Router implements HttpHandlers {
     const path = rewriteLegacyPath(request.path);
     if (!path.startsWith(gatewayPrefix) || cleanPath(path) !== path) return false;
     if (!isSecure(request) && !this.#isHostAllowed(hostName(request.header("host")))) return false;
-    return isWebSocketUpgrade(request) && webSocketErrorStatus(request) === undefined;
+    return this.#isOriginAllowed(request) && isWebSocketUpgrade(request) && webSocketErrorStatus(request) === undefined;
   }
 
   async #route(request: HttpRequest, path: string, decoded: string): Promise<HttpResponse | undefined> {
@@ -95,6 +97,7 @@ export class Router implements HttpHandlers {
     if (gateway && clean === "/v3") return redirect(request, gatewayPrefix);
     if (clean !== path) return redirect(request, clean);
     if (gateway && path.startsWith(gatewayPrefix)) {
+      if (!this.#isOriginAllowed(request)) return foreignOrigin(request.header("origin"));
       if (isWebSocketUpgrade(request)) return webSocketErrorResponse(request);
       return gateway.handle(request, decoded);
     }
@@ -111,6 +114,19 @@ export class Router implements HttpHandlers {
   #isHostAllowed(host: string): boolean {
     const { hostWhitelist } = this.#options;
     return hostWhitelist.length === 0 || hostWhitelist.includes("*") || hostWhitelist.includes(host);
+  }
+
+  /** Returns true unless the request may come from a web page that has no business with this member. */
+  #isOriginAllowed(request: HttpRequest): boolean {
+    const { corsOrigins, hostWhitelist } = this.#options;
+    const origin = request.header("origin");
+    if (origin === "" || corsOrigins.includes("*") || corsOrigins.includes(origin)) return true;
+    // WebSocket libraries send the server's own address. So does a page whose public name has been rebound to it.
+    const authority = request.header("host");
+    const host = hostName(authority);
+    const cannotBeRebound =
+      isSecure(request) || isIP(host) !== 0 || !host.includes(".") || hostWhitelist.includes(host);
+    return cannotBeRebound && origin.replace(/^\w+:\/\/|\/$/g, "") === authority;
   }
 
   /**
@@ -135,15 +151,24 @@ export class Router implements HttpHandlers {
 
   #corsHeaders(origin: string): [string, string][] {
     const { corsOrigins } = this.#options;
-    const allowed = corsOrigins.length === 0 || corsOrigins.includes("*") ? "*" : origin;
-    if (allowed !== "*" && !corsOrigins.includes(origin)) return [];
-    return [
+    // A request without an origin gets the same headers as from etcd. Vary keeps a page from reading it from a cache.
+    const isDefault = corsOrigins.length === 0 && origin === "";
+    const allowed = isDefault || corsOrigins.includes("*") ? "*" : origin;
+    if (!isDefault && !corsOrigins.includes(allowed)) return [];
+    const headers: [string, string][] = [
       ["Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"],
       ["Access-Control-Allow-Origin", allowed],
       ["Access-Control-Allow-Headers", "accept, content-type, authorization"],
     ];
+    return isDefault ? [...headers, ["Vary", "Origin"]] : headers;
   }
 }
+
+const foreignOrigin = (origin: string): HttpResponse =>
+  plainError(
+    403,
+    `This member does not serve pages from ${quoteText(origin)}. To allow that, add the origin to its --cors.`,
+  );
 
 /** Returns true if the request arrived over TLS. The edge reports that in a header that clients cannot set. */
 function isSecure(request: HttpRequest): boolean {

@@ -75,10 +75,10 @@ test("reads the token from the subprotocols or, preferably, a cookie, and drops 
   assert.equal(authorization({ cookie: 'token="abc"' }), "Bearer abc");
   assert.equal(authorization({ cookie: "mytoken=abc" }), "");
   assert.equal(authorization({ cookie: "token=abc", "sec-websocket-protocol": "Bearer, x" }), "Bearer abc");
-  const [request] = open({ origin: "o", referer: "r", "grpc-metadata-token": "t" }).requests;
+  const [request] = open({ origin: "o", host: "h", "grpc-metadata-token": "t" }).requests;
   assert.deepEqual(
-    ["origin", "referer", "grpc-metadata-token"].map((name) => request!.header(name)),
-    ["o", "r", ""],
+    ["origin", "host", "grpc-metadata-token"].map((name) => request!.header(name)),
+    ["o", "h", ""],
   );
   assert.deepEqual([request!.method, request!.path, request!.query], ["POST", "/v3/watch", "a=b"]);
 });

@@ -14,8 +14,8 @@ import type { BodySink, BodyUse, HttpRequest, HttpResponse, StreamBody } from ".
 import { JsonStream } from "./json-stream.js";
 import type { UwsWebSocket, UwsWebSocketBehavior } from "./uws.js";
 
-/** The headers of the upgrade request that are forwarded to the handler. All others are dropped. */
-const forwardedHeaders: ReadonlySet<string> = new Set(["origin", "referer"]);
+/** The headers of the upgrade request that the router checks again. All others are dropped. */
+const forwardedHeaders: ReadonlySet<string> = new Set(["host", "origin"]);
 const lineEnd = 0x0a;
 
 /** The state attached to a socket. */
@@ -100,6 +100,8 @@ class SocketExchange implements HttpRequest {
   header(name: string): string {
     const { head } = this.#data;
     if (name === "authorization") return tokenOf(head);
+    // A certificate's common name does not prevent a call over WebSocket.
+    if (name === "tls") return head.header(name) && "unnamed";
     return forwardedHeaders.has(name) ? head.header(name) : "";
   }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collectAllGarbage } from "../../platform/base/collect-garbage.test-support.js";
 import { CallBatchReader, callRecord } from "../../platform/native/index.js";
-import { emptyBytes, encodeLeaseGrantResponse, encodePutRequest } from "../../proto/index.js";
+import { emptyBytes, encodeLeaseGrantResponse, encodePutRequest, encodeRangeRequest } from "../../proto/index.js";
 import { methodIndex, type ServedPath } from "../grpc/methods.js";
 import { LoadAccounts } from "./load-accounts.js";
 import { encodeSample } from "./sample.js";
@@ -56,4 +56,14 @@ test("malformed and truncated requests are counted", () => {
   const requests = ["12", "12ff", "12ffffffffffffffffffffff7f", "120512ff010a", "0b0c0d"];
   for (const hex of requests) sample("/etcdserverpb.KV/Txn", Buffer.from(hex, "hex"));
   assert.equal(ranking("requests").total, requests.length);
+});
+
+test("a key is ranked for the requests that name only it, and not for the ranges that start at it", () => {
+  const { sample, ranking } = setUp();
+  const [hot, start] = [Buffer.from("/a/b/c/hot"), Buffer.from("/a/b/")];
+  sample("/etcdserverpb.KV/Put", encodePutRequest({ key: hot, value: Buffer.from("value") }));
+  sample("/etcdserverpb.KV/Range", encodeRangeRequest({ key: hot }));
+  sample("/etcdserverpb.KV/Range", encodeRangeRequest({ key: start, rangeEnd: Buffer.from("/a/b0") }));
+  assert.deepEqual(ranking("requests").keys, [{ prefix: hot, amount: 2 }]);
+  assert.deepEqual(ranking("requests").prefixes, [{ prefix: start, amount: 3 }]);
 });

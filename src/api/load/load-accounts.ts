@@ -1,6 +1,6 @@
 /**
- * Attributes this member's load to clients and prefixes (--load-accounting). It works on samples, so its cost does not
- * grow with the request rate, and an ordinary call never reaches it.
+ * Attributes this member's load to clients, prefixes and keys (--load-accounting). It works on samples, so its cost does
+ * not grow with the request rate, and an ordinary call never reaches it.
  *
  * Thread: main. Every table has a fixed bound, except for one entry per open watch stream or connection.
  */
@@ -14,6 +14,8 @@ import { decodeSample, fieldAt, fieldsOf, headBytes, Sampler, varintOf, type Sam
 /** Recent totals cover the current period and the previous one. */
 const periodMs = 30_000;
 const nameLengthMax = 128;
+/** A longer key counts only toward its prefix, because a sample may hold only its beginning. */
+const keyBytesMax = 200;
 const prefixPattern = /^\/?(?:[^/]{0,64}\/){0,2}/;
 /** Number of certificates that are reported, and that each period remembers of closed connections. */
 const certificatesMax = 20;
@@ -84,12 +86,14 @@ export class LoadAccounts {
   sampled(record: CallBatchReader): void {
     const sample = decodeSample(record.bytes, record.messageStart, record.messageEnd);
     const method = servedMethods[record.method]!;
-    const { key, put } = subjectOf(method, sample);
+    const { key, rangeEnd, put } = subjectOf(method, sample);
     const source = this.#sourceOf(record);
     const prefix = prefixOf(key);
+    const isSingle = key.length > 0 && key.length <= keyBytesMax && rangeEnd.length === 0;
+    const single = isSingle ? Buffer.from(key).toString("latin1") : null;
     const { rankings } = this.#currentPeriod();
     const add = (measure: (typeof measures)[number], amount: number): void =>
-      rankings.get(measure)!.add(source, prefix, sample.weight * amount);
+      rankings.get(measure)!.add(source, prefix, sample.weight * amount, single);
     add("requests", sample.requests);
     add("bytes-returned", sample.responseBytes);
     add("keys-scanned", sample.keys);
@@ -171,21 +175,24 @@ function prefixOf(key: Uint8Array): string | null {
   return key.length === 0 ? null : prefixPattern.exec(Buffer.from(key).toString("latin1"))![0];
 }
 
-/** Returns the key to which a sample is attributed, and its first PutRequest. Either may be empty. */
-function subjectOf(
-  { path, namesKeys }: ServedMethod,
-  { request, response }: Sample,
-): { key: Uint8Array; put: Uint8Array } {
+/** The key or range to which a sample is attributed, and its first PutRequest. Each may be empty. */
+type Subject = Readonly<Record<"key" | "rangeEnd" | "put", Uint8Array>>;
+
+const ofKey = (key: Uint8Array, put: Uint8Array = emptyBytes): Subject => ({ key, rangeEnd: emptyBytes, put });
+const ofRange = (range: Uint8Array): Subject => ({ ...ofKey(fieldAt(range, 1)), rangeEnd: fieldAt(range, 2) });
+
+function subjectOf({ path, namesKeys }: ServedMethod, { request, response }: Sample): Subject {
   // WatchResponse.events, Event.kv, KeyValue.key
-  if (path === "/etcdserverpb.Watch/Watch") return { key: fieldAt(response, 11, 2, 1), put: emptyBytes };
-  if (!namesKeys) return { key: emptyBytes, put: emptyBytes };
-  if (!path.endsWith("/Txn")) return { key: fieldAt(request, 1), put: path.endsWith("/Put") ? request : emptyBytes };
+  if (path === "/etcdserverpb.Watch/Watch") return ofKey(fieldAt(response, 11, 2, 1));
+  if (!namesKeys) return ofKey(emptyBytes);
+  if (path.endsWith("/Put")) return ofKey(fieldAt(request, 1), request);
+  if (!path.endsWith("/Txn")) return ofRange(request);
   const operations = [...fieldsOf(request, 2), ...fieldsOf(request, 3)];
   const [put = emptyBytes] = operations.flatMap((operation) => fieldsOf(operation, 2));
   const [first = emptyBytes] = operations;
-  // The key of the put, or else that of a range, a deletion or a comparison.
-  const keys = [fieldAt(put, 1), fieldAt(first, 1, 1), fieldAt(first, 3, 1), fieldAt(request, 1, 3)];
-  return { key: keys.find(({ length }) => length > 0) ?? emptyBytes, put };
+  // The put, or else a range, a deletion or a comparison.
+  const subjects = [ofKey(fieldAt(put, 1)), ofRange(fieldAt(first, 1)), ofRange(fieldAt(first, 3))];
+  return { ...(subjects.find(({ key }) => key.length > 0) ?? ofKey(fieldAt(request, 1, 3))), put };
 }
 
 function firstToExpire(certificates: readonly LoadCertificate[]): LoadCertificate[] {

@@ -1,4 +1,4 @@
-/** The totals of one measure by client and by prefix, in bounded memory. */
+/** The totals of one measure by client, by prefix and by key, in bounded memory. */
 import { heaviestOf, HeavyHitters } from "../../platform/base/index.js";
 import type { LoadRankingInit } from "../../proto/index.js";
 
@@ -15,21 +15,23 @@ export interface Source {
 export class Ranking {
   readonly #clients = new HeavyHitters<string>(keysMax);
   readonly #prefixes = new HeavyHitters<string>(keysMax);
+  readonly #keys = new HeavyHitters<string>(keysMax);
   /** The keys of these two are a client, a line break, and a port or prefix. */
   readonly #clientPorts = new HeavyHitters<string>(keysMax);
   readonly #clientPrefixes = new HeavyHitters<string>(keysMax);
 
-  /** `prefix` is in Latin-1, and null if no key is involved. */
-  add({ client, port }: Source, prefix: string | null, amount: number): void {
+  /** `prefix` is null if no key is involved, and `key` unless exactly one is. Both are in Latin-1. */
+  add({ client, port }: Source, prefix: string | null, amount: number, key: string | null = null): void {
     if (amount === 0) return;
     this.#clients.add(client, amount);
     this.#clientPorts.add(`${client}\n${port}`, amount);
+    if (key !== null) this.#keys.add(key, amount);
     if (prefix === null) return;
     this.#prefixes.add(prefix, amount);
     this.#clientPrefixes.add(`${client}\n${prefix}`, amount);
   }
 
-  /** Returns the heaviest clients and prefixes of the sum of `parts`. */
+  /** Returns the heaviest clients, prefixes and keys of the sum of `parts`. */
   static report(measure: string, parts: readonly Ranking[]): LoadRankingInit {
     const ports = heaviestOf(parts.map((part) => part.#clientPorts));
     const clientPrefixes = heaviestOf(parts.map((part) => part.#clientPrefixes));
@@ -51,9 +53,12 @@ export class Ranking {
           prefix,
         };
       });
-    const prefixes = heaviestOf(parts.map((part) => part.#prefixes))
-      .slice(0, listedMax)
-      .map(([prefix, amount]) => ({ prefix: Buffer.from(prefix, "latin1"), amount: Math.round(amount) }));
-    return { measure, total: Math.round(parts.reduce((sum, part) => sum + part.#clients.total, 0)), clients, prefixes };
+    const listed = (tables: HeavyHitters<string>[]) =>
+      heaviestOf(tables)
+        .slice(0, listedMax)
+        .map(([prefix, amount]) => ({ prefix: Buffer.from(prefix, "latin1"), amount: Math.round(amount) }));
+    const total = Math.round(parts.reduce((sum, part) => sum + part.#clients.total, 0));
+    const [prefixes, keys] = [listed(parts.map((part) => part.#prefixes)), listed(parts.map((part) => part.#keys))];
+    return { measure, total, clients, prefixes, keys };
   }
 }

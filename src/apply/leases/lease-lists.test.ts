@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
 import { test } from "node:test";
 import { copyOf } from "../../platform/base/index.js";
-import { CallKind, ReplyKind } from "../../platform/native/index.js";
+import { CallKind } from "../../platform/native/index.js";
 import {
   decodeLeaseLeasesResponse,
   decodeLeaseTimeToLiveResponse,
@@ -47,10 +47,10 @@ test("lists all IDs by expiry, in slices, sharing one clock copy among the calls
   calls.appendCall(2, InternalOp.Leases, 0, 0, 0, 9);
   accept(harness, calls);
   assert.equal(harness.calls.pendingCalls, 2);
-  const responses = joinParts(await awaitReplies(harness));
+  const responses = byCall(await awaitReplies(harness));
   assert.deepEqual([...responses.keys()], [1, 2]);
   const [first, second] = [...responses.values()];
-  assert.ok(first!.parts > 1 && first!.code === 0);
+  assert.ok(harness.sentBatches > 2 && first!.code === 0);
   const { leases, header } = decodeLeaseLeasesResponse(first!.message);
   assert.equal(header?.revision, harness.store.currentRevision);
   assert.deepEqual(
@@ -90,20 +90,8 @@ test("a newer clock copy replaces the waiting one, and a call for an unknown cop
   for (const { message } of replies.slice(1)) assert.equal(decodeLeaseLeasesResponse(message).leases.length, 3);
 });
 
-/** Reassembles multi-part replies into one response per call. */
-function joinParts(replies: readonly Reply[]): Map<number, { message: Uint8Array; parts: number; code: number }> {
-  const responses = new Map<number, { message: Uint8Array; parts: number; code: number }>();
-  for (const { callId, kind, code, message } of replies) {
-    const response = responses.get(callId) ?? { message: new Uint8Array(0), parts: 0, code: -1 };
-    responses.set(callId, response);
-    if (kind === ReplyKind.End) response.code = code;
-    else {
-      response.message = Buffer.concat([response.message, message]);
-      response.parts++;
-    }
-  }
-  return responses;
-}
+const byCall = (replies: readonly Reply[]): Map<number, Reply> =>
+  new Map(replies.map((reply) => [reply.callId, { ...reply, message: Buffer.from(reply.message) }]));
 
 /**
  * Applies a request that no call waits for. Responses sent to other calls since the last check are added to `replies`.
@@ -128,13 +116,13 @@ test("lists the keys of a large lease in slices while keys are attached and deta
   const replies: Reply[] = [];
   for (let i = 0; i < 100; i++) applyAndCollect(harness, { put: { key: key(i) } }, replies);
   applyAndCollect(harness, { put: { key: key(count), lease: 5n } }, replies);
-  const responses = joinParts([...replies, ...(await awaitReplies(harness))]);
+  const responses = byCall([...replies, ...(await awaitReplies(harness))]);
   assert.deepEqual([...responses.keys()], [1, 3]);
   const listed = [1, 3].map((callId) => {
-    const { message, code, parts } = responses.get(callId)!;
+    const { message, code } = responses.get(callId)!;
     const { keys, TTL, grantedTTL, ID } = decodeLeaseTimeToLiveResponse(message);
     assert.deepEqual([code, TTL, grantedTTL, ID], [0, 7, 60, 5n]);
-    assert.ok(parts > count / 2000, `${parts} parts`);
+    assert.ok(harness.sentBatches > count / 2000, `${harness.sentBatches} parts`);
     return keys.map(String);
   });
   const remaining = Array.from({ length: count - 100 }, (_, i) => String(key(i + 100)));
@@ -177,7 +165,7 @@ test("a listing continues on the previous keys when the lease table is replaced"
   accept(harness, calls);
   while (harness.pauses < 2) await turn();
   harness.leases.adopt(other.leases);
-  const { message, code } = joinParts(await awaitReplies(harness)).get(1)!;
+  const { message, code } = byCall(await awaitReplies(harness)).get(1)!;
   const { keys } = decodeLeaseTimeToLiveResponse(message);
   assert.equal(code, 0);
   assert.deepEqual(keys.map(String).toSorted(), Array.from({ length: count }, (_, i) => `key ${i}`).toSorted());
@@ -195,7 +183,7 @@ test("a listing ends early when its lease is revoked", async () => {
   applyAndCollect(harness, { leaseRevoke: { ID: 5n } }, replies);
   applyAndCollect(harness, { leaseGrant: { ID: 6n, TTL: 60 } }, replies);
   applyAndCollect(harness, { put: { key: Buffer.from("other"), lease: 6n } }, replies);
-  const responses = joinParts([...replies, ...(await awaitReplies(harness))]);
+  const responses = byCall([...replies, ...(await awaitReplies(harness))]);
   const [first, second] = [1, 2].map((callId) => decodeLeaseTimeToLiveResponse(responses.get(callId)!.message).keys);
   assert.ok(first!.length > 0 && first!.length < 10_000 && !first!.map(String).includes("other"));
   assert.deepEqual(second, []);

@@ -105,7 +105,7 @@ test("keys are reattached to their leases after a restart", async () => {
   assert.deepEqual(keysOf(restarted), ["a"]);
 });
 
-test("NOSPACE rejects only grants, CORRUPT also revokes; a grant over the quota is applied but fails", async () => {
+test("NOSPACE rejects only grants, CORRUPT also revokes; a grant over the quota succeeds", async () => {
   const harness = await Harness.open({ leaseIds: [5n] });
   const alarm = (action: number, type: number): void => {
     harness.request({ alarm: { action, memberID: memberId, alarm: type } });
@@ -119,7 +119,7 @@ test("NOSPACE rejects only grants, CORRUPT also revokes; a grant over the quota 
   assert.equal(harness.request(revoke(5n)).text, "etcdserver: corrupt cluster");
   const full = await Harness.open({ quotaBackendBytes: 1 });
   const entry = encodeInternalRaftRequest({ ...grant(6n), header: { ID: 7n } });
-  assert.deepEqual(full.applyEntries([entry], [9]), []);
-  assert.deepEqual(full.events, [{ type: "noSpace", callId: 9 }], "the main thread rejects the call");
+  assert.equal(full.applyEntries([entry], [9])[0]?.code, 0);
+  assert.deepEqual(full.events, [{ type: "noSpace" }]);
   assert.ok(full.leases.has(6, 0));
 });

@@ -2,6 +2,7 @@
  * Responds to queries about users and roles from this member's applied auth store. For a login, it posts the password
  * hash to the main thread, which verifies the password.
  */
+import type { AuthQuery } from "../messages/control.js";
 import { copyOf } from "../../platform/base/index.js";
 import type { AuthStore } from "../../state/auth/index.js";
 import {
@@ -28,8 +29,6 @@ import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { FromApply } from "../messages/control.js";
 import type { Authorizer } from "../requests/authorizer.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
-
-export type AuthQuery = "authenticate" | "authStatus" | "userGet" | "userList" | "roleGet" | "roleList";
 
 interface AuthResponderOptions {
   readonly auth: AuthStore;
@@ -67,9 +66,9 @@ export class AuthResponder {
     const { auth, authorizer, post } = this.#options;
     const request = copyOf(bytes, start, end);
     const grant = decodeAuthRoleGrantPermissionRequest(request);
-    const plan = auth.needsRevoke(grant) ? "afterRevoke" : "alone";
     // A rejection must not tell another user what the role contains.
-    const planNextToEtcd = authorizer.checkAdmin() === null ? auth.planNextToEtcd(grant) : plan;
+    if (authorizer.checkAdmin() !== null) return post({ type: "grant", callId, caller, request, plan: "alone" });
+    const [plan, planNextToEtcd] = [auth.planOf(grant), auth.planNextToEtcd(grant)];
     post({ type: "grant", callId, caller, request, plan, planNextToEtcd });
   }
 

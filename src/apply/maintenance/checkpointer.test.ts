@@ -73,7 +73,10 @@ class Member {
       file: new DiskCheckpointFile(dbPath),
       store: opened.store,
       backend,
-      compactor: { withoutCompaction: <T>(work: () => Promise<T>) => (this.written = work()) },
+      compactor: {
+        withoutCompaction: <T>(work: () => Promise<T>) => (this.written = work()),
+        pacer: { pause: async () => void this.pauses++ },
+      },
       crc32c,
       recordsMin: 1,
       revisionsMin: 1,
@@ -89,6 +92,9 @@ class Member {
     };
     this.checkpointer = new Checkpointer(options, opened.checkpointRevision);
   }
+
+  /** Number of times that the compaction's pacer was asked for a pause. */
+  pauses = 0;
 
   async #yield(): Promise<void> {
     await tick();
@@ -484,7 +490,7 @@ test("the pause after a checkpoint depends on its work, not on its sleeps", asyn
   await member.backend.close();
 });
 
-test("a checkpoint does not sleep while the shutdown waits for it, and sleeps less while a compaction does", async (t) => {
+test("a checkpoint does not sleep while the shutdown waits for it, and has the pace of a compaction that waits", async (t) => {
   const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
   member.onYield = () => {};
   const onSleep = (member.onSleep = t.mock.fn());
@@ -502,9 +508,27 @@ test("a checkpoint does not sleep while the shutdown waits for it, and sleeps le
   running.putKeys(3000);
   running.checkpointer.committed();
   await running.written;
-  const [first, ...later] = compact.mock.calls.map((call) => call.arguments[0]);
-  assert.deepEqual([first, new Set(later)], [3, new Set([1])]);
+  assert.deepEqual(
+    compact.mock.calls.map((call) => call.arguments[0]),
+    [3],
+  );
+  assert.ok(running.pauses >= 30, `${running.pauses} pauses`);
   await running.backend.close();
+});
+
+test("abandons a checkpoint that a scheduled compaction would invalidate", async (t) => {
+  const member = await Member.start(join(temporaryDirOf(t), "db"), new SeededPrng(seed));
+  member.onYield = () => {};
+  member.onSleep = () => {
+    member.putKeys(1);
+    member.opened.store.compact(member.opened.store.currentRevision);
+    member.endEntry();
+  };
+  member.putKeys(3000);
+  member.checkpointer.committed();
+  await member.written;
+  assert.deepEqual([member.pauses, existsSync(`${member.dbPath}.key-index`)], [0, false]);
+  await member.backend.close();
 });
 
 test("an idle member writes a checkpoint before the minimum pause has passed, except after a failure", async (t) => {

@@ -14,6 +14,7 @@ import {
   type MvccStoreOptions,
 } from "../../storage/mvcc/index.js";
 import type { Compactor } from "./compactor.js";
+import type { Pacer } from "./pacer.js";
 
 /**
  * While the member runs, the key index checkpoint file is flushed in chunks of `flushBytes`. After each flush, the
@@ -24,11 +25,10 @@ const throttleFactor = 2;
 /**
  * While the member runs, the key index is serialized in slices of `sliceMs`, with a sleep of `sliceSleepMs` after each.
  * All members write a checkpoint after the same compaction, so at full speed it would delay every client's requests.
+ * While a compaction waits for the checkpoint, its pacer sets the sleeps instead.
  */
 const sliceMs = 0.25;
 const sliceSleepMs = 3;
-/** The sleep while a compaction waits for the checkpoint. */
-const hurriedSleepMs = 1;
 /** The pause after a key index checkpoint is at least this many times as long as writing it took, without those sleeps. */
 const pauseFactor = 20;
 /** A member is idle if it has had no requests and nothing to flush for this long. */
@@ -55,7 +55,7 @@ interface CheckpointerOptions extends CheckpointLimits {
   readonly file: CheckpointFile;
   readonly store: MvccStore;
   readonly backend: Backend;
-  readonly compactor: Pick<Compactor, "withoutCompaction">;
+  readonly compactor: Pick<Compactor, "withoutCompaction"> & { readonly pacer: Pick<Pacer, "pause"> };
   readonly crc32c: MvccStoreOptions["crc32c"];
   /** Returns true while an entry is partly applied. */
   readonly isBusy: () => boolean;
@@ -197,17 +197,20 @@ export class Checkpointer {
     const flushedBytes = this.#flushedBytes;
     const records = backend.writtenDigest!();
     const writer = await CheckpointWriter.begin(file, crc32c);
-    const isObsolete = (): boolean => store.epoch !== epoch || (this.#isEnding && this.#writing !== null);
+    // A compaction beyond the revision would wait for this checkpoint, and then invalidate it.
+    const isOutrun = (): boolean => (store.pendingCompactions[0]?.revision ?? 0) > revision;
+    const isObsolete = (): boolean => store.epoch !== epoch || isOutrun() || (this.#isEnding && this.#writing !== null);
     try {
       for (const part of store.checkpointParts(revision)) {
-        let sliceEnd = clock.now() + sliceMs;
+        let startedAt = clock.now();
         for (const chunk of part) {
-          if (chunk.length === 0 && clock.now() < sliceEnd) continue;
+          const workMs = clock.now() - startedAt;
+          if (chunk.length === 0 && workMs < sliceMs) continue;
           await writer.add(chunk);
-          await this.#throttleCpu();
+          await this.#throttleCpu(workMs);
           await this.#throttleDisk(writer);
           if (isObsolete()) return await writer.abandon();
-          sliceEnd = clock.now() + sliceMs;
+          startedAt = clock.now();
         }
         await writer.endPart();
       }
@@ -233,20 +236,22 @@ export class Checkpointer {
   }
 
   /** Sleeps after a slice, or yields without sleeping if the shutdown is waiting for the checkpoint. */
-  async #throttleCpu(): Promise<void> {
-    const { clock, sleep, store, yield: yieldNow } = this.#options;
+  async #throttleCpu(workMs: number): Promise<void> {
+    const { clock, compactor, sleep, store, yield: yieldNow } = this.#options;
     if (this.#isEnding) return await yieldNow();
     const startedAt = clock.now();
-    await sleep(store.pendingCompactions.length > 0 ? hurriedSleepMs : sliceSleepMs);
+    if (store.pendingCompactions.length > 0) await Promise.all([compactor.pacer.pause(workMs), yieldNow()]);
+    else await sleep(sliceSleepMs);
     this.#sleptMs += clock.now() - startedAt;
   }
 
   /** Flushes and sleeps if enough was written, except at shutdown, when nothing else needs the disk. */
   async #throttleDisk(writer: CheckpointWriter): Promise<void> {
-    const { clock, sleep } = this.#options;
+    const { clock, compactor, sleep, store } = this.#options;
     if (this.#isEnding || writer.unflushedBytes < flushBytes) return;
     const startedAt = clock.now();
     await writer.flush();
-    await sleep(throttleFactor * (clock.now() - startedAt));
+    const flushMs = clock.now() - startedAt;
+    await (store.pendingCompactions.length > 0 ? compactor.pacer.pause(flushMs) : sleep(throttleFactor * flushMs));
   }
 }

@@ -6,9 +6,7 @@ import { CallKind, ReplyKind } from "../../platform/native/index.js";
 import {
   decodeCompactionResponse,
   decodeHashResponse,
-  decodeRangeResponse,
   decodeRangeStreamResponse,
-  decodeTxnResponse,
   encodeInternalRaftRequest,
   encodeRangeRequest,
   encodeTxnRequest,
@@ -179,42 +177,30 @@ test("a compaction waits while a long delete is in progress", async () => {
   assert.equal(harness.store.compactRevision, 100);
 });
 
-test("a compaction restarts long reads at the latest revision, and fails those at a compacted one", async () => {
-  const harness = await filled(3000);
-  const record = (callId: number, method: string, message: Uint8Array): Uint8Array =>
-    callRecord(callId, methods.indexOf(method), message);
-  harness.accept(record(1, "/etcdserverpb.KV/Range", encodeRangeRequest(all)));
-  harness.accept(record(2, "/etcdserverpb.KV/Range", encodeRangeRequest({ ...all, revision: 2900 })));
-  harness.calls.beginTurn();
-  harness.calls.work();
-  harness.calls.work();
-  harness.applyAsFollower({ put: { key: Buffer.from("z") } });
-  compact(harness, 3, 3002);
-  await settle(harness);
-  const replies = harness.finishReads();
-  const [latest, old] = [1, 2].map((callId) => replies.find((reply) => reply.callId === callId));
-  const response = decodeRangeResponse(latest!.message);
-  assert.deepEqual([response.kvs.length, response.header?.revision], [3001, 3002]);
-  assert.equal(old?.text, compacted);
-});
-
-test("a long read-only transaction restarts after a compaction", async () => {
+test("a compaction removes nothing that a long read in progress needs, and fails those that start later", async () => {
   const harness = await filled(3000);
   const range = { request: { case: "requestRange", value: all } } as const;
-  const success = [range, range];
-  harness.accept(callRecord(1, methods.indexOf("/etcdserverpb.KV/Txn"), encodeTxnRequest({ success })));
-  harness.calls.beginTurn();
-  for (let n = 0; n < 8; n++) harness.calls.work();
-  harness.applyAsFollower({ put: { key: Buffer.from("z") } });
-  compact(harness, 3, 3002);
-  await settle(harness);
-  const [reply] = harness.finishReads();
-  const { responses, header } = decodeTxnResponse(reply!.message);
-  assert.equal(header?.revision, 3002);
+  const calls = [
+    ["range", encodeRangeRequest(all)],
+    ["range", encodeRangeRequest({ ...all, revision: 2900 })],
+    ["txn", encodeTxnRequest({ success: [range, range] })],
+  ] as const;
+  const expected = calls.map(([method, request]) => harness.read(method, request).message);
+  for (const [i, [method, request]] of calls.entries())
+    harness.accept(callRecord(11 + i, methods.indexOf(method), request));
+  for (const _ of calls) harness.calls.work();
+  harness.applyAsFollower({ deleteRange: all });
+  harness.applyAsFollower({ compaction: { revision: 3002 } });
+  for (let turn = 0; turn < 100; turn++) await tick();
+  assert.equal(harness.store.pendingCompactions.length, 1);
+  const replies = harness.finishReads().toSorted((a, b) => a.callId - b.callId);
   assert.deepEqual(
-    responses.map(({ response }) => (response?.value as RangeResponse | undefined)?.kvs.length),
-    [3001, 3001],
+    replies.map(({ message }) => message),
+    expected,
   );
+  assert.equal(harness.range({ ...all, revision: 2900 }).text, compacted);
+  await settle(harness);
+  assert.equal(recordsOf(harness), 3000, "only the tombstones remain");
 });
 
 /** Returns the number of records left in the backend. */
@@ -224,11 +210,11 @@ function recordsOf(harness: Harness): number {
   return records;
 }
 
-test("a compaction removes nothing until it is durable, and sleeps 10 ms and flushes every 1,000 records", async () => {
+test("a compaction removes nothing until it is durable, and at a fixed pace sleeps and flushes after each batch", async () => {
   const backend = new MemoryBackend({ flushAtOnce: false });
   const slept: number[] = [];
   const compactionSleep = (milliseconds: number): Promise<void> => Promise.resolve(void slept.push(milliseconds));
-  const harness = await filled(2500, { backend, compactionSleep });
+  const harness = await filled(2500, { backend, compactionSleep, compactionSleepMs: 10 });
   harness.applyAsFollower({ deleteRange: all });
   compact(harness, 1, 2502);
   for (const left of [5000, 4000, 3000, 2500]) {
@@ -265,7 +251,7 @@ test("hashing the whole store pauses a compaction, which then resumes", async ()
     assert.deepEqual(harness.takeReplies(), [], "the compaction is still in progress");
   });
   for (const callId of [2, 3]) {
-    harness.accept(callRecord(callId, methods.indexOf("/etcdserverpb.Maintenance/Hash"), encodeRangeRequest({})));
+    harness.accept(callRecord(callId, methods.indexOf("hash"), encodeRangeRequest({})));
   }
   const replies = await settle(harness);
   const hashes = replies.filter(({ callId }) => callId !== 1).map(({ message }) => decodeHashResponse(message));
@@ -284,7 +270,7 @@ class StreamCall {
   constructor(harness: Harness, callId: number, request: RangeRequestInit) {
     this.harness = harness;
     this.callId = callId;
-    harness.accept(callRecord(callId, methods.indexOf("/etcdserverpb.KV/RangeStream"), encodeRangeRequest(request)));
+    harness.accept(callRecord(callId, methods.indexOf("rangeStream"), encodeRangeRequest(request)));
   }
 
   read(): Reply[] {
@@ -345,27 +331,26 @@ test("a stream with a negative limit sends one message, split only if it is far 
   );
 });
 
-test("a stream with a sort target sorts each message separately, as in etcd, and may skip a key", async () => {
+test("a stream with a sort target fails before it sends a key, unless all keys fit in one message", async () => {
   const harness = await filled(0);
   const name = (i: number): string => `s${String(i).padStart(2, "0")}`;
-  for (let i = 0; i < 13; i++)
+  const put = (i: number): void =>
     harness.applyAsFollower({ put: { key: Buffer.from(name(i)), value: Buffer.from(name(99 - i)) } });
+  for (let i = 0; i < 10; i++) put(i);
   const sorted = { key: Buffer.from("s"), rangeEnd: Buffer.from("t"), sortTarget: SortTarget.VALUE };
-  const messagesOf = (callId: number, keysOnly: boolean): string[][] => {
-    const stream = new StreamCall(harness, callId, { ...sorted, keysOnly });
-    const messages: string[][] = [];
-    for (let replies = stream.read(); ; replies = stream.read()) {
-      const { kvs } = chunkOf(replies[0]!);
-      assert.ok(kvs.every(({ value }) => (value.length === 0) === keysOnly));
-      messages.push(kvs.map(({ key }) => Buffer.from(key).toString()));
-      if (replies.length === 2) return messages;
-      stream.signalWritable();
-    }
-  };
-  // Eleven keys are read to send ten. The one that sorts last, s00, is not sent, and the next message starts after s01.
-  const expected = [[10, 9, 8, 7, 6, 5, 4, 3, 2, 1].map(name), [12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2].map(name)];
-  assert.deepEqual(messagesOf(7, false), expected);
-  assert.deepEqual(messagesOf(8, true), expected);
+  for (const keysOnly of [false, true]) {
+    const { kvs } = chunkOf(new StreamCall(harness, 7, { ...sorted, keysOnly }).read()[0]!);
+    assert.ok(kvs.every(({ value }) => (value.length === 0) === keysOnly));
+    assert.deepEqual(
+      kvs.map(({ key }) => Buffer.from(key).toString()),
+      [9, 8, 7, 6, 5, 4, 3, 2, 1, 0].map(name),
+    );
+  }
+  const textsOf = (limit: number): string[] =>
+    new StreamCall(harness, 8, { ...sorted, limit }).read().map(({ text }) => text);
+  assert.deepEqual(textsOf(3), ["RangeStream does not support custom sort orders"]);
+  put(10);
+  assert.deepEqual(textsOf(0), ["RangeStream does not support custom sort orders"]);
 });
 
 test("a stream fails if its revision is compacted between messages, and a canceled stream is dropped", async () => {

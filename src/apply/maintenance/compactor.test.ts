@@ -59,6 +59,19 @@ test("honors --compaction-batch-limit and --compaction-sleep-interval", async ()
   );
 });
 
+test("without those options, flushes less often, unless requests are slow", async (t) => {
+  const flushesWith = async (latencyMs: number): Promise<number> => {
+    const harness = await open(4000);
+    const flush = t.mock.method(harness.backend, "flush");
+    compact(harness, 4001);
+    for (let i = 0; i < 10; i++) harness.metrics.observeRequest("Range", true, 0, latencyMs);
+    assert.equal(await awaitResponseCount(harness), 1);
+    return flush.mock.callCount();
+  };
+  // One flush precedes the removals, and one follows them.
+  assert.deepEqual([await flushesWith(1), await flushesWith(1000)], [2, 4]);
+});
+
 test("removes nothing while an entry is partly applied", async () => {
   const harness = await open(100);
   harness.isEntryOpen = true;

@@ -2,13 +2,9 @@
  * Runs scheduled compactions one at a time, in time slices between the iterations of the apply loop, and responds to
  * the calls that wait for their completion.
  *
- * After each batch of --compaction-batch-limit records, it sleeps for --compaction-sleep-interval. After as many removals,
- * it also waits until they are on disk, so that LMDB's writer has less than two batches at a time. It does not wait for
- * fewer: a large store has thousands of batches with few removals each, and a commit can take 100 ms there. On a nearly
- * full disk it does, because a removal needs space before it frees any.
+ * `Pacer` sets the speed, unless --compaction-batch-limit or --compaction-sleep-interval is set.
  *
- * A check of all records (`record-check.ts`) uses the same scan. It becomes part of the next compaction, if there is one,
- * so that no record disappears before the check has seen it, and frequent compactions cannot starve it.
+ * A check of all records (`record-check.ts`) runs between the slices, at the fixed pace.
  *
  * No time slice runs while an entry is partly applied (a long delete), because the removals are not part of any entry's
  * effects.
@@ -22,10 +18,10 @@ import type { ApplyMetrics } from "../requests/metrics.js";
 import { headerBytesMax, type HeaderWriter, noCall } from "../requests/response.js";
 import { CompactionFields } from "../../proto/index.js";
 import { revisionError } from "../requests/errors.js";
+import { Pacer, slowestPace } from "./pacer.js";
 import { RecordCheck } from "./record-check.js";
+import { RemovalFlushes } from "./removal-flushes.js";
 
-const defaultBatchLimit = 1000;
-const defaultSleepMs = 10;
 /**
  * Further time slices of the key index are spaced out. The kernel makes a thread that never sleeps wait for its share of a
  * busy CPU, and requests would wait with it.
@@ -33,22 +29,24 @@ const defaultSleepMs = 10;
 const unpacedIndexSlices = 100;
 /** Limits on the records that are read at once. They bound a time slice, and the disk reads ahead of a WAL sync. */
 const slice = { records: 500, bytes: 1 << 20 };
+/** A slice of a check holds up a compaction, so it is followed by a pause of this many times its duration. */
+const checkPauseFactor = 9;
 
 export interface CompactorOptions {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly replies: ReplyBatchWriter;
   readonly header: HeaderWriter;
-  /** --compaction-batch-limit. Defaults to 1000 if 0 or unset. */
+  /** --compaction-batch-limit. If only the other one is set, it is 1000. */
   readonly batchLimit?: number | undefined;
-  /** --compaction-sleep-interval. Defaults to 10 ms if 0 or unset. */
+  /** --compaction-sleep-interval. If only the other one is set, it is 10 ms. */
   readonly sleepMs?: number | undefined;
   readonly sleep: (milliseconds: number) => Promise<void>;
   /** Yields to the other tasks queued on this thread. */
   readonly yield: () => Promise<void>;
   /** Returns true while an entry is partly applied. */
   readonly isBusy: () => boolean;
-  /** Returns the first revision that watchers still have to read, or Infinity if there is none. */
+  /** Returns the first revision that watchers or long reads still need, or Infinity if there is none. */
   readonly firstUnread: () => number;
   /** Awaited once the key index is compacted, before any record up to `revision` is removed. */
   readonly beforeRemoval?: (revision: number) => Promise<void> | undefined;
@@ -70,15 +68,15 @@ interface WaitingCall {
 
 export class Compactor {
   readonly #options: CompactorOptions;
-  readonly #batchLimit: number;
-  readonly #sleepMs: number;
+  readonly pacer: Pacer;
+  readonly #batch: { readonly records: number; readonly sleepMs: number };
+  /** True if the options set the pace. */
+  readonly #isPaceFixed: boolean;
   readonly #fields = new CompactionFields();
   #waiting: WaitingCall[] = [];
   #running = false;
-  /** Set while a check of all records is wanted. Called when it has succeeded. */
-  #onChecked: (() => void) | null = null;
-  /** True while that check runs without a compaction. */
-  #isOnlyChecking = false;
+  /** The check of all records that is in progress. */
+  #check: RecordCheck | null = null;
   #stopped = false;
   /** Incremented when a snapshot replaces the store. Work started in an earlier epoch is abandoned. */
   #epoch = 0;
@@ -91,8 +89,12 @@ export class Compactor {
   constructor(options: CompactorOptions) {
     this.#options = options;
     const { batchLimit = 0, sleepMs = 0 } = options;
-    this.#batchLimit = batchLimit > 0 ? batchLimit : defaultBatchLimit;
-    this.#sleepMs = sleepMs > 0 ? sleepMs : defaultSleepMs;
+    this.#batch = {
+      records: batchLimit > 0 ? batchLimit : slowestPace.records,
+      sleepMs: sleepMs > 0 ? sleepMs : slowestPace.sleepMs,
+    };
+    this.#isPaceFixed = batchLimit > 0 || sleepMs > 0;
+    this.pacer = options.metrics.latencyObserver = new Pacer(options);
   }
 
   /**
@@ -118,22 +120,49 @@ export class Compactor {
 
   /** Whether a compaction has yet to finish, or to be flushed. */
   get isRunning(): boolean {
-    return this.#running && (!this.#isOnlyChecking || this.#options.store.pendingCompactions.length > 0);
+    return this.#running;
   }
 
   /** Resolves when all records have been verified. Corruption is fatal. Only one call may be pending. */
   checkRecords(): Promise<void> {
     return new Promise((resolve) => {
-      this.#onChecked = resolve;
-      this.#start();
+      this.#checkRecords().then((isComplete) => isComplete && resolve(), this.#options.fatal);
     });
   }
 
-  /** Starts running the pending compactions and check, unless they are already running. */
+  /** Runs a check, between the slices of any compaction. Returns false if the compactor was stopped. */
+  async #checkRecords(): Promise<boolean> {
+    const { backend, clock, isBusy, sleep, store } = this.#options;
+    for (let records = 0; !this.#stopped;) {
+      const [startedAt, isCompacting] = [clock.now(), this.#running];
+      const read = await this.#hold(async () => {
+        do await this.#options.yield();
+        while (isBusy());
+        if (this.#stopped) return undefined;
+        const isNew = this.#check?.epoch !== store.epoch;
+        const check = isNew ? (this.#check = new RecordCheck(backend, store)) : this.#check!;
+        // The reader threads must see all records that the check expects, and none that is removed.
+        if (isNew || this.#running) await backend.flush();
+        if (this.#stopped) return undefined;
+        return check.read({ ...slice, records: Math.min(slice.records, this.#batch.records - records) });
+      });
+      if (read === 0) {
+        this.#check = null;
+        return true;
+      }
+      records += read ?? 0;
+      if (isCompacting) await sleep(checkPauseFactor * (clock.now() - startedAt));
+      if (records < this.#batch.records) continue;
+      records = 0;
+      await sleep(this.#batch.sleepMs);
+    }
+    return false;
+  }
+
+  /** Starts running the pending compactions, unless they are already running. */
   #start(): void {
-    if (this.#running || this.#stopped) return;
-    if (this.#options.store.pendingCompactions.length === 0 && this.#onChecked === null) return;
-    this.#running = true;
+    if (this.#running || this.#stopped || this.#options.store.pendingCompactions.length === 0) return;
+    this.#running = this.pacer.isActive = true;
     this.#run().catch((error: unknown) => this.#options.fatal(error));
   }
 
@@ -150,7 +179,7 @@ export class Compactor {
    */
   restored(): void {
     this.#epoch++;
-    this.#running = this.#isOnlyChecking = false;
+    this.#running = this.pacer.isActive = false;
     this.#unflushedRevision = Infinity;
     this.#respondToWaiting();
     this.resume();
@@ -169,11 +198,17 @@ export class Compactor {
   }
 
   /** Runs `work` with compaction paused. The deletions that compaction has already made are flushed to disk first. */
-  async withoutCompaction<T>(work: () => Promise<T>): Promise<T> {
-    this.#holds++;
-    try {
+  withoutCompaction<T>(work: () => Promise<T>): Promise<T> {
+    return this.#hold(async () => {
       while (this.#options.isBusy()) await this.#options.yield();
       await this.#options.backend.flush();
+      return await work();
+    });
+  }
+
+  async #hold<T>(work: () => Promise<T>): Promise<T> {
+    this.#holds++;
+    try {
       return await work();
     } finally {
       if (--this.#holds === 0) for (const resume of this.#holdWaiters.splice(0)) resume();
@@ -186,11 +221,10 @@ export class Compactor {
     await this.#waitForTurn(epoch);
     while (this.#mayRun(epoch)) {
       const compaction = store.beginCompaction();
-      if (compaction !== undefined) await this.#compact(compaction, epoch);
-      else if (this.#onChecked !== null) await this.#onlyCheck(epoch);
-      else break;
+      if (compaction === undefined) break;
+      await this.#compact(compaction, epoch);
     }
-    if (epoch === this.#epoch) this.#running = false;
+    if (epoch === this.#epoch) this.#running = this.pacer.isActive = false;
   }
 
   #mayRun(epoch: number): boolean {
@@ -210,8 +244,11 @@ export class Compactor {
   }
 
   async #compact(compaction: Compaction, epoch: number): Promise<void> {
-    const { backend, clock, firstUnread, metrics, store } = this.#options;
-    while (firstUnread() <= compaction.scheduled.revision) if (!(await this.#waitForTurn(epoch))) return;
+    const { backend, clock, firstUnread, metrics, sleep, store } = this.#options;
+    while (firstUnread() <= compaction.scheduled.revision) {
+      await sleep(1);
+      if (!(await this.#waitForTurn(epoch))) return;
+    }
     if (!(await this.#compactIndex(compaction, epoch))) return;
     await this.#options.beforeRemoval?.(compaction.scheduled.revision);
     const startedAt = clock.now();
@@ -228,78 +265,54 @@ export class Compactor {
   }
 
   async #compactIndex(compaction: Compaction, epoch: number): Promise<boolean> {
-    const { clock, logger, metrics, sleep } = this.#options;
+    const { clock, logger, metrics } = this.#options;
     logger.info("compact tree index", { revision: compaction.scheduled.revision });
     let milliseconds = 0;
-    let more = true;
-    for (let slices = 0; more; slices++) {
-      if (slices >= unpacedIndexSlices) await sleep(1);
+    for (let slices = 0, more = true; more; slices++) {
       if (!(await this.#waitForTurn(epoch))) return false;
       const startedAt = clock.now();
       more = compaction.stepIndex();
-      milliseconds += clock.now() - startedAt;
+      const workMs = clock.now() - startedAt;
+      milliseconds += workMs;
+      if (slices >= unpacedIndexSlices) await this.pacer.pause(workMs);
     }
     metrics.indexCompacted(milliseconds);
     return true;
   }
 
-  /** Checks the records, unless a compaction is scheduled before that has finished. */
-  async #onlyCheck(epoch: number): Promise<void> {
-    this.#isOnlyChecking = true;
-    await this.#scan(null, epoch);
-    if (epoch === this.#epoch) this.#isOnlyChecking = false;
-  }
-
-  /** Passes the records to the compaction, and to a check if one is wanted. Returns false if the scan was abandoned. */
-  async #scan(compaction: Compaction | null, epoch: number): Promise<boolean> {
-    const { backend, clock, metrics, sleep, store } = this.#options;
-    if (this.#onChecked !== null) await this.#waitForTurn(epoch);
+  /** Passes the compaction the records that it needs. Returns false if the scan was abandoned. */
+  async #scan(compaction: Compaction, epoch: number): Promise<boolean> {
+    const { backend, clock, metrics, sleep } = this.#options;
     if (!this.#mayRun(epoch)) return false;
-    const check = this.#onChecked === null ? null : new RecordCheck(backend, store.currentRevision);
-    const lastRevision = check?.revision ?? compaction!.scheduled.revision;
+    const flushes = new RemovalFlushes(backend, this.#isPaceFixed ? this.#batch.records : this.pacer);
     // Make the scheduled revision, and all records that will be removed, durable before removing anything.
-    let removalsMax = await this.#flush();
-    const position = { main: 0, sub: 0 };
+    await flushes.begin();
     const batch = { records: 0, milliseconds: 0 };
-    let flushedRemovals = 0;
-    for (;;) {
-      if (!this.#mayRun(epoch) || (compaction === null && store.pendingCompactions.length > 0)) return false;
-      const limits = { ...slice, records: Math.min(slice.records, this.#batchLimit - batch.records, removalsMax) };
-      const records = await backend.verifyRecords(position, { ...limits, isBackground: true });
+    for (let pause: Promise<void> | undefined; this.#mayRun(epoch);) {
+      const plannedAt = clock.now();
+      const wanted = compaction.skip(Math.min(slice.records, this.#batch.records - batch.records, flushes.removalsMax));
+      const skipMs = clock.now() - plannedAt;
+      const limits = { ...slice, records: wanted, isBackground: true };
+      const [records] = await Promise.all([
+        wanted > 0 ? backend.verifyRecords({ ...compaction.position }, limits) : [],
+        pause,
+      ]);
       if (!(await this.#waitForTurn(epoch))) return false;
       const startedAt = clock.now();
-      for (const record of records) {
-        compaction?.visit(record);
-        check?.visit(record);
-      }
-      batch.milliseconds += clock.now() - startedAt;
+      for (const record of records) if (compaction.visit(record)) this.#check?.removed(record);
+      const workMs = skipMs + clock.now() - startedAt;
+      batch.milliseconds += workMs;
       batch.records += records.length;
-      const isDone = records.length === 0 || position.main > lastRevision;
-      const unflushed = (compaction?.removed ?? 0) - flushedRemovals;
-      const isShortOfSpace = removalsMax < this.#batchLimit && unflushed >= removalsMax;
-      if (!isDone && batch.records < this.#batchLimit && !isShortOfSpace) continue;
-      if (compaction !== null) metrics.compactionPaused(batch.milliseconds);
-      if (isDone) break;
-      batch.records = batch.milliseconds = 0;
-      const mustFlush = unflushed >= removalsMax;
-      if (mustFlush) flushedRemovals += unflushed;
-      [removalsMax] = await Promise.all([mustFlush ? this.#flush() : removalsMax, sleep(this.#sleepMs)]);
+      const isDone = (wanted > 0 && records.length === 0) || compaction.position.main > compaction.scheduled.revision;
+      const isBatchFull = batch.records >= this.#batch.records;
+      if (isDone || isBatchFull) metrics.compactionPaused(batch.milliseconds);
+      if (isDone) return true;
+      if (isBatchFull) batch.records = batch.milliseconds = 0;
+      if (!this.#isPaceFixed) pause = this.pacer.pause(workMs, records.length);
+      const fixedSleep = this.#isPaceFixed && isBatchFull ? sleep(this.#batch.sleepMs) : undefined;
+      await Promise.all([flushes.removed(compaction.removed), fixedSleep]);
     }
-    if (check !== null) this.#endCheck(check);
-    return true;
-  }
-
-  /** Flushes the backend, and returns the number of removals after which to do so again. */
-  async #flush(): Promise<number> {
-    const { backend } = this.#options;
-    await backend.flush();
-    return backend.removalsMax?.(this.#batchLimit) ?? this.#batchLimit;
-  }
-
-  #endCheck(check: RecordCheck): void {
-    check.finish();
-    this.#onChecked!();
-    this.#onChecked = null;
+    return false;
   }
 
   #respondToWaiting(): void {

@@ -8,6 +8,7 @@ import { SeededPrng } from "../../platform/base/index.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import { LmdbBackend, lmdbBackendDefaults, StoreCorruptError, summarizeRecords } from "../../storage/backend/index.js";
 import { Harness } from "../harness.test-support.js";
+import { RecordCheck } from "./record-check.js";
 
 const all = { records: Infinity, bytes: Infinity };
 
@@ -80,6 +81,22 @@ test("a check finishes although writes continue and a compaction is always pendi
     await turn();
   }
   assert.deepEqual(harness.failures, []);
+});
+
+test("a check accounts for the records that a compaction removes ahead of it", async (t) => {
+  const { harness } = await openHarness(t);
+  const { backend, store } = harness;
+  const check = new RecordCheck(backend, store);
+  assert.equal(await check.read({ records: 100, bytes: Infinity }), 100);
+  for (const [i, record] of summarizeRecords(backend, { main: 0, sub: 0 }, all).entries()) {
+    if (i % 2 === 1 && i !== 99) continue;
+    backend.deleteRecord(record.main, record.sub, record.tombstone, record);
+    check.removed(record);
+  }
+  await backend.flush();
+  let slices = 0;
+  while ((await check.read({ records: 1000, bytes: Infinity })) !== 0) slices++;
+  assert.equal(slices, 2);
 });
 
 test("a check detects a flipped bit", async (t) => {

@@ -1,13 +1,20 @@
 /** Tests installing a snapshot on a lagging member while it has work in progress. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { copyOf, SerialQueue, silentLogger } from "../../platform/base/index.js";
+import { SerialQueue, silentLogger } from "../../platform/base/index.js";
+import { callRecord } from "../../platform/native/batches.test-support.js";
 import { crc32c } from "../../platform/native/index.js";
-import { AlarmAction, AlarmType, encodeInternalRaftRequest, type InternalRaftRequestInit } from "../../proto/index.js";
+import {
+  AlarmAction,
+  AlarmType,
+  encodeInternalRaftRequest,
+  encodeRangeRequest,
+  type InternalRaftRequestInit,
+} from "../../proto/index.js";
 import { MemoryBackend } from "../../storage/backend/index.js";
-import { MvccStore, RevisionStatus } from "../../storage/mvcc/index.js";
+import { MvccStore } from "../../storage/mvcc/index.js";
 import { readLeaseEvents } from "../leases/lease-events.js";
-import { memberId, raftTerm, Harness } from "../harness.test-support.js";
+import { memberId, methods, raftTerm, Harness, type HarnessOptions } from "../harness.test-support.js";
 import { installAtStart, SnapshotInstaller } from "./snapshot-installer.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
@@ -29,7 +36,7 @@ const history: readonly InternalRaftRequestInit[] = [
   { compaction: { revision: 200 } },
 ];
 
-async function pair(followed: number) {
+async function pair(followed: number, options: HarnessOptions = {}) {
   const leader = await Harness.open();
   for (const request of history) leader.applyAsFollower(request);
   const files: string[] = [];
@@ -38,7 +45,7 @@ async function pair(followed: number) {
     return leader.backend as MemoryBackend;
   };
   const backend = new MemoryBackend({ flushAtOnce: true, openSnapshot });
-  const follower = await Harness.open({ backend });
+  const follower = await Harness.open({ ...options, backend });
   for (const request of history.slice(0, followed)) follower.applyAsFollower(request);
   let restored = 0;
   const gaugeValues: boolean[] = [];
@@ -151,33 +158,22 @@ test("runs the snapshot's pending compaction and drops the previous one", async 
   assert.equal(await follower.store.hash(), await leader.store.hash());
 });
 
-test("an in-progress range continues unless its revision is compacted", async () => {
-  const { leader, follower, installer } = await pair(250);
-  const scan = follower.store.newRangeScan();
-  const query = { ...noQuery, bytes: bytes("k"), keyStart: 0, keyEnd: 1, endStart: 0, endEnd: 0 };
-  const end = bytes("kl");
-  const both = Buffer.concat([query.bytes, end]);
-  const whole = { ...query, bytes: both, endStart: 1, endEnd: 3, revision: 240 };
-  assert.equal(scan.start(whole), RevisionStatus.Ok);
-  const keys: Uint8Array[] = [];
-  const sink = { record: (part: Uint8Array, from: number, to: number) => void keys.push(copyOf(part, from, to)) };
-  assert.equal(scan.next(sink, { keys: 5, bytes: 1 << 20 }), false);
+test("a long read that a snapshot interrupts starts again, and fails only if it names a compacted revision", async () => {
+  const { leader, follower, installer } = await pair(250, { readSlice: { keys: 1, bytes: 1 } });
+  const requests = [range, { ...range, revision: 240 }, { ...range, revision: 199 }];
+  for (const [i, request] of requests.entries())
+    follower.accept(callRecord(i + 1, methods.indexOf("range"), encodeRangeRequest(request)));
+  for (let turn = 0; turn < 9; turn++) follower.calls.work();
+  assert.equal(follower.calls.pendingCalls, requests.length);
   await installer.install(mark);
-  while (!scan.next(sink, { keys: 5, bytes: 1 << 20 }));
-  const expected: Uint8Array[] = [];
-  const other = leader.store.newRangeScan();
-  other.start(whole);
-  while (
-    !other.next(
-      { record: (part, from, to) => void expected.push(copyOf(part, from, to)) },
-      { keys: 50, bytes: 1 << 20 },
-    )
+  const replies = follower.finishReads().toSorted((a, b) => a.callId - b.callId);
+  const expected = requests.map((request) => leader.range(request));
+  assert.deepEqual(
+    replies.map(({ text, message }) => ({ text, message })),
+    expected.map(({ text, message }) => ({ text, message })),
   );
-  assert.deepEqual(keys, expected);
-  assert.equal(follower.store.checkRevision(199), RevisionStatus.Compacted);
+  assert.match(replies[2]!.text, /compacted/);
 });
-
-const noQuery = { revision: 0, limit: 0, count: false, countOnly: false, keysOnly: false };
 
 test("an in-progress hash restarts", async () => {
   const { leader, follower } = await pair(250);
@@ -224,14 +220,16 @@ test("startup repeats an installation only if it was interrupted", async () => {
   assert.equal(store.currentRevision, leader.store.currentRevision);
 });
 
-test("a snapshot waits for the ranges of applied transactions, whose revisions it may have compacted", async () => {
+test("if a snapshot interrupts the response to a transaction, the error says that the write was applied", async () => {
   const { follower, installer } = await pair(100);
   const success = Array.from({ length: 20 }, () => ({ request: { case: "requestRange" as const, value: range } }));
+  const put = { request: { case: "requestPut" as const, value: { key: bytes("z") } } };
   follower.finishesLateResponses = false;
-  follower.applyEntries([encodeInternalRaftRequest({ txn: { success }, header: { ID: 77n } })], [9]);
-  const installed = installer.install(mark);
-  for (let i = 0; i < 100; i++) await yieldTurn();
-  follower.finishLateResponses();
-  assert.equal(follower.takeReplies()[0]!.code, 0);
-  await installed;
+  follower.applyEntries([encodeInternalRaftRequest({ txn: { success: [put, ...success] }, header: { ID: 77n } })], [9]);
+  const revision = follower.store.currentRevision;
+  await installer.install(mark);
+  assert.equal(
+    follower.finishReads()[0]!.text,
+    `etcdserver: the write was applied at revision ${revision}, but its response was not sent: the member has installed a snapshot`,
+  );
 });

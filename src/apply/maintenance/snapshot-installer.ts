@@ -30,7 +30,7 @@ export interface SnapshotInstallerOptions {
   readonly membership: MembershipStore;
   readonly alarms: AlarmStore;
   readonly tenants: TenantStore;
-  readonly applier: Pick<Applier, "appliedIndex" | "lateResponses" | "restored">;
+  readonly applier: Pick<Applier, "appliedIndex" | "restored">;
   readonly auth: AuthStore;
   readonly compactor: Compactor;
   readonly watches: Pick<Watches, "restored">;
@@ -61,7 +61,7 @@ export class SnapshotInstaller {
    * progress or be applied until then.
    */
   async install(mark: InstallMark): Promise<void> {
-    const { applier, compactor, rebuilds, metrics, mvcc, logger } = this.#options;
+    const { applier, compactor, rebuilds, metrics, logger } = this.#options;
     if (mark.index <= applier.appliedIndex) return;
     logger.info("applying snapshot", {
       "current-applied-index": applier.appliedIndex,
@@ -69,7 +69,6 @@ export class SnapshotInstaller {
       "incoming-leader-snapshot-term": mark.term,
     });
     metrics.installing(true);
-    while (applier.lateResponses.hasWork) await mvcc.yield();
     await rebuilds.run(() => compactor.withoutCompaction(() => this.#replaceState(mark)));
     metrics.installing(false);
     compactor.restored();

@@ -1,6 +1,7 @@
 /** Encodes the responses that come directly from this member's state: Status, MemberList and Tenants.List. */
-import { ErrNoLeader } from "../../proto/errors/index.js";
-import { serverVersionText, type MembershipStore } from "../../state/membership/index.js";
+import { memoryBudget } from "../../platform/base/index.js";
+import { ErrNoLeader, keyIndexFullError } from "../../proto/errors/index.js";
+import { alarmsForClients, serverVersionText, type MembershipStore } from "../../state/membership/index.js";
 import {
   encodeMemberListResponse,
   encodeStatusResponse,
@@ -10,6 +11,7 @@ import {
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { AlarmStore } from "../write/alarm-store.js";
+import { isKeyIndexFull } from "../write/quota.js";
 import type { TenantStore } from "../write/tenant-store.js";
 import type { CallsHeader } from "../messages/messages.js";
 import { defaultQuotaBytes } from "../messages/control.js";
@@ -37,9 +39,11 @@ function alarmText(memberId: bigint, alarm: number): string {
 
 /** Encodes a StatusResponse. `appliedIndex` is this member's applied index. */
 export function encodeStatus(sources: StatusSources, header: CallsHeader, appliedIndex: number): Uint8Array {
-  const { backend, membership, alarms, quotaBackendBytes } = sources;
+  const { store, backend, membership, alarms, quotaBackendBytes } = sources;
   const sizes = backend.sizes();
   const noLeader = header.leaderId === 0n ? [ErrNoLeader.message] : [];
+  const isCompacted = store.compactRevision === store.currentRevision;
+  const isIndexFull = isKeyIndexFull(store.indexUsedBytes, memoryBudget().keyIndexBytesMax, isCompacted);
   return encodeStatusResponse({
     header: responseHeader(sources, header),
     version: serverVersionText,
@@ -48,7 +52,11 @@ export function encodeStatus(sources: StatusSources, header: CallsHeader, applie
     raftIndex: header.commitIndex,
     raftTerm: header.raftTerm,
     raftAppliedIndex: appliedIndex,
-    errors: [...noLeader, ...alarms.all.map(({ memberId, alarm }) => alarmText(memberId, alarm))],
+    errors: [
+      ...noLeader,
+      ...(isIndexFull ? [keyIndexFullError().message] : []),
+      ...alarmsForClients(alarms.all, membership).map(({ memberId, alarm }) => alarmText(memberId, alarm)),
+    ],
     dbSizeInUse: sizes.inUse,
     isLearner: membership.localIsLearner,
     storageVersion: membership.storageVersion,

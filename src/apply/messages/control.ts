@@ -7,9 +7,30 @@ import type { ConfChange, DowngradeInfo, Member } from "../../state/membership/i
 import type { MessagePort } from "node:worker_threads";
 import type { RebuildInit } from "../../jobs/index.js";
 import type { BackendSizes, ReusableSpace, CopyPace } from "../../storage/backend/index.js";
-import type { KeyRange, KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
+import type { DeleteSizes, KeyRange, KeyValueHash, RevisionStatus } from "../../storage/mvcc/index.js";
 import type { ConfState, TenantSetting } from "../../proto/index.js";
 import type { ProfileRequest } from "../../platform/base/index.js";
+
+export type AuthQuery = "authenticate" | "authStatus" | "userGet" | "userList" | "roleGet" | "roleList";
+
+/** Identifies the code that serves a call without a Raft entry. */
+export type ApplyHandler =
+  | "range"
+  | "rangeStream"
+  | "txn"
+  | "status"
+  | "hash"
+  | "hashKv"
+  | "defragment"
+  | "memberList"
+  | "tenantList"
+  | "usage"
+  | AuthQuery
+  | "grant"
+  | "watch";
+
+/** The handler of each RPC, by method index. Undefined if the apply thread never receives its calls. */
+export type ApplyMethods = readonly (ApplyHandler | undefined)[];
 
 /** The quota in effect when --quota-backend-bytes is 0. */
 export const defaultQuotaBytes = 2 * 1024 ** 3;
@@ -25,7 +46,7 @@ export interface ApplyInit {
   /**
    * gRPC method paths, by the index that the network front end assigns to each method: "/etcdserverpb.KV/Range", ...
    */
-  methods: readonly string[];
+  methods: ApplyMethods;
   /** Handle of the mailbox from the main thread to the apply thread (ENTRIES, CALLS). */
   toApply: number;
   /** Handle of the mailbox from the apply thread to the main thread (PROGRESS). */
@@ -37,6 +58,7 @@ export interface ApplyInit {
   backendBatchIntervalMs: number;
   backendCompression?: boolean;
   containGrowth?: boolean;
+  metricsKeyNames?: boolean;
   /** Directory that holds the snapshots received from peers. */
   snapshotDir: string;
   /**
@@ -55,7 +77,7 @@ export interface ApplyInit {
   leaseCheckpointPersist?: boolean;
   /** --warning-apply-duration: requests that take longer are logged. */
   warningApplyDurationMs: number;
-  /** --compaction-batch-limit and --compaction-sleep-interval. etcd's defaults apply if 0 or unset. */
+  /** --compaction-batch-limit and --compaction-sleep-interval. See `CompactorOptions`. */
   compactionBatchLimit?: number;
   compactionSleepMs?: number;
   /** --backend-check-interval. If unset, all records are verified when the backend is opened, and not again. */
@@ -269,11 +291,8 @@ export type FromApply =
     }
   /** Result of the permission query identified by `token`. */
   | { readonly type: "permission"; readonly token: number; readonly rejection: Rejection | null }
-  /**
-   * An applied request exceeded the quota. The main thread should propose a NOSPACE alarm for this member and then
-   * respond to the call, unless `callId` is 0.
-   */
-  | { readonly type: "noSpace"; readonly callId: number }
+  /** An applied request exceeded the quota. The main thread should propose a NOSPACE alarm for this member. */
+  | { readonly type: "noSpace" }
   | {
       readonly type: "log";
       readonly level: "debug" | "info" | "warn" | "error";
@@ -295,7 +314,7 @@ export type FromApply =
   | { readonly type: "sizes"; readonly sizes: DatabaseSizes }
   | { readonly type: "growth"; readonly growth: Growth }
   | { readonly type: "reusable"; readonly space: ReusableSpace }
-  | { readonly type: "tombstones"; readonly id: number; readonly bytes: number }
+  | { readonly type: "deleteSizes"; readonly id: number; readonly sizes: DeleteSizes }
   /** Response to "flush": everything applied before the request is now in the file. */
   | { readonly type: "flushed"; readonly id: number }
   /**
@@ -344,8 +363,8 @@ export type ToApply =
   | { readonly type: "growth" }
   /** Requests the free pages of the database. The response is "reusable". */
   | { readonly type: "reusable" }
-  /** Requests the disk space that a delete would take. The response is "tombstones". */
-  | { readonly type: "tombstones"; readonly id: number; readonly ranges: readonly KeyRange[] }
+  /** Requests what a delete would take. The response is "deleteSizes". */
+  | { readonly type: "deleteSizes"; readonly id: number; readonly ranges: readonly KeyRange[] }
   /** Requests the samples of the replicated state. The response is "samples". */
   | { readonly type: "samples" }
   /** Requests the hash of root's password. The response is "rootHash". */

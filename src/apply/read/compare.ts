@@ -7,101 +7,90 @@
 import { compareBytes } from "../../platform/base/index.js";
 import { CompareFields, CompareResult, CompareTarget } from "../../proto/index.js";
 import { emptyRecordView } from "../../storage/backend/index.js";
-import {
-  KeyValueReader,
-  RevisionStatus,
-  type MvccStore,
-  type RangeQuery,
-  type RangeScan,
-  type RangeSink,
-  type SliceLimits,
-} from "../../storage/mvcc/index.js";
+import { FoundRecords, KeyValueReader, type MvccStore, type RangeScan } from "../../storage/mvcc/index.js";
+import type { Slice } from "../requests/slice.js";
+import { RangePlan } from "./range-plan.js";
 
-export class CompareEvaluator implements RangeSink {
+export class CompareEvaluator {
+  /** Valid once `step` has returned true. */
+  result = false;
   readonly #store: MvccStore;
   readonly #scan: RangeScan;
+  readonly #plan = new RangePlan();
+  /** The records of a range that were found last, and the next one to compare. */
+  readonly #found = new FoundRecords();
+  #row = 0;
+  #isScanned = false;
+  #revision = 0;
   readonly #fields = new CompareFields();
   readonly #kv = new KeyValueReader();
   readonly #view = emptyRecordView();
-  readonly #query: RangeQuery = {
-    bytes: new Uint8Array(0),
-    keyStart: 0,
-    keyEnd: 0,
-    endStart: 0,
-    endEnd: 0,
-    revision: 0,
-    limit: 0,
-    count: false,
-    countOnly: false,
-    keysOnly: false,
-  };
-  #result = false;
-  #done = false;
 
   constructor(store: MvccStore) {
     this.#store = store;
     this.#scan = store.newRangeScan();
   }
 
-  /** Valid once `step` has returned true. */
-  get result(): boolean {
-    return this.#result;
-  }
-
-  /** Number of keys that the last `step` examined. */
-  get workDone(): number {
-    return this.#fields.singleKey ? 1 : this.#scan.visited;
-  }
-
   /** Starts evaluating the Compare in `bytes[start, end)` at `revision`. The bytes must stay valid until it is done. */
   start(bytes: Uint8Array, start: number, end: number, revision: number): void {
     this.#fields.read(bytes, start, end);
-    this.#done = true;
+    this.#revision = revision;
+    if (this.#fields.singleKey) return;
+    this.#scan.start(this.#plan.forKeys(this.#fields, revision, 0));
+    this.#found.clear();
+    this.#row = 0;
+    this.#isScanned = false;
+  }
+
+  /** Continues for at most the rest of a time slice. Returns true when the result is known. */
+  step(slice: Slice): boolean {
     if (this.#fields.singleKey) {
-      this.#result = this.#compareKey(revision);
-      return;
+      slice.keys--;
+      this.result = this.#compareKey(slice);
+      return true;
     }
-    const { keyStart, keyEnd, endStart, endEnd } = this.#fields;
-    Object.assign(this.#query, { bytes, keyStart, keyEnd, endStart, endEnd, revision, keysOnly: this.#indexSuffices });
-    this.#result = this.#scan.start(this.#query) === RevisionStatus.Ok;
-    this.#done = !this.#result;
+    const found = this.#found;
+    while (!slice.isUsedUp) {
+      if (this.#row < found.length) {
+        this.result = this.#compareRow(this.#row++, slice);
+        if (!this.result) return true;
+      } else if (this.#isScanned) {
+        if (this.#scan.count === 0) this.result = this.#compareMissing();
+        return true;
+      } else {
+        found.clear();
+        this.#row = 0;
+        this.#isScanned = this.#scan.next(found, slice.keys);
+        slice.keys -= this.#scan.visited - found.length;
+      }
+    }
+    return false;
   }
 
-  /** Runs one time slice of the comparison. Returns true when the result is known. */
-  step(limits: SliceLimits): boolean {
-    if (this.#done) return true;
-    this.#done = this.#scan.next(this, limits) || !this.#result;
-    if (this.#done && this.#scan.returned === 0) this.#result = this.#compareMissing();
-    return this.#done;
-  }
-
-  record(bytes: Uint8Array, start: number, end: number): void {
-    if (!this.#result) return;
-    this.#kv.read(bytes, start, end);
-    this.#result = this.#compareRecord();
-  }
-
-  get #indexSuffices(): boolean {
+  #indexSuffices(): boolean {
     const { target } = this.#fields;
     return target === CompareTarget.VERSION || target === CompareTarget.CREATE || target === CompareTarget.MOD;
   }
 
-  #compareKey(revision: number): boolean {
-    const { bytes, keyStart, keyEnd, target } = this.#fields;
-    if (!this.#indexSuffices) {
-      if (!this.#store.readKey(bytes, keyStart, keyEnd, revision, this.#view)) return this.#compareMissing();
-      this.#kv.readView(this.#view);
-      return this.#compareRecord();
-    }
-    if (!this.#store.findKey(bytes, keyStart, keyEnd, revision)) return this.#compareMissing();
-    switch (target) {
-      case CompareTarget.VERSION:
-        return this.#compareNumber(this.#store.foundVersion);
-      case CompareTarget.CREATE:
-        return this.#compareNumber(this.#store.foundCreateRevision);
-      default:
-        return this.#compareNumber(this.#store.foundModRevision);
-    }
+  #compareKey(slice: Slice): boolean {
+    const store = this.#store;
+    const { bytes, keyStart, keyEnd } = this.#fields;
+    if (!store.findKey(bytes, keyStart, keyEnd, this.#revision)) return this.#compareMissing();
+    if (!this.#indexSuffices()) return this.#compareRecord(store.foundModRevision, store.foundModSub, slice);
+    return this.#compareIndexed(store.foundVersion, store.foundCreateRevision, store.foundModRevision);
+  }
+
+  #compareRow(row: number, slice: Slice): boolean {
+    const found = this.#found;
+    slice.keys--;
+    if (!this.#indexSuffices()) return this.#compareRecord(found.modMain(row), found.modSub(row), slice);
+    return this.#compareIndexed(found.version(row), found.createMain(row), found.modMain(row));
+  }
+
+  #compareIndexed(version: number, create: number, mod: number): boolean {
+    const { target } = this.#fields;
+    if (target === CompareTarget.VERSION) return this.#compareNumber(version);
+    return this.#compareNumber(target === CompareTarget.CREATE ? create : mod);
   }
 
   #compareMissing(): boolean {
@@ -110,16 +99,13 @@ export class CompareEvaluator implements RangeSink {
     return this.#compareNumber(0);
   }
 
-  #compareRecord(): boolean {
+  #compareRecord(main: number, sub: number, slice: Slice): boolean {
     const kv = this.#kv;
     const { bytes, target, valueStart, valueEnd } = this.#fields;
+    this.#store.readRevision(main, sub, this.#view);
+    kv.readView(this.#view);
+    slice.bytes -= kv.valueEnd - kv.valueStart;
     switch (target) {
-      case CompareTarget.VERSION:
-        return this.#compareNumber(kv.version);
-      case CompareTarget.CREATE:
-        return this.#compareNumber(kv.createRevision);
-      case CompareTarget.MOD:
-        return this.#compareNumber(kv.modRevision);
       case CompareTarget.VALUE:
         return this.#satisfies(compareBytes(kv.bytes, bytes, valueStart, valueEnd, kv.valueStart, kv.valueEnd));
       case CompareTarget.LEASE:
@@ -131,7 +117,7 @@ export class CompareEvaluator implements RangeSink {
 
   #compareNumber(actual: number): boolean {
     // An unknown target compares as equal.
-    return this.#satisfies(this.#indexSuffices ? actual - this.#fields.operand : 0);
+    return this.#satisfies(this.#indexSuffices() ? actual - this.#fields.operand : 0);
   }
 
   /** Lease IDs use all 64 bits. `high` is signed. */

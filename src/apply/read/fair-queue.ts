@@ -6,7 +6,7 @@ export interface QueuedCall {
 }
 
 /** Returns the index of the call to serve among those of one connection, or −1 to skip that connection. */
-export type Choice<T> = (calls: readonly T[]) => number;
+type Choice<T> = (calls: readonly T[]) => number;
 
 export class FairQueue<T extends QueuedCall> {
   length = 0;
@@ -41,9 +41,8 @@ export class FairQueue<T extends QueuedCall> {
     return call;
   }
 
-  find(callId: number): T | undefined {
-    for (const calls of this.#calls.values()) for (const call of calls) if (call.callId === callId) return call;
-    return undefined;
+  *[Symbol.iterator](): Iterator<T> {
+    for (const calls of this.#calls.values()) yield* calls;
   }
 
   remove(callId: number): T | undefined {

@@ -24,7 +24,7 @@ import { concat, methods, Harness } from "../harness.test-support.js";
 import { RecordsToRead } from "./records-to-read.js";
 
 const ext4 = 0xef53;
-const [rangeMethod, txnMethod] = ["Range", "Txn"].map((name) => methods.indexOf(`/etcdserverpb.KV/${name}`));
+const [rangeMethod, txnMethod] = [methods.indexOf("range"), methods.indexOf("txn")];
 const keyOf = (i: number): Buffer => Buffer.from(`k${i}`);
 /** Some values are large enough to need overflow pages. */
 const valueOf = (i: number): Buffer => Buffer.alloc(i % 300 === 0 ? 200_000 : 1000, `${i} `);
@@ -186,8 +186,15 @@ test("a prefetch completes whatever the file contains, since LMDB may be writing
   const pages = Array.from({ length: original.length / pageBytes }, (_, i) => i * pageBytes).filter(
     (at) => original.readBigUInt64LE(at) === BigInt(at / pageBytes) && original[at + 18] !== 0,
   );
-  const fetched = (revision: number): Promise<unknown> =>
-    new Promise((resolve) => assert.ok(harness.backend.prefetchRecord!(revision, 0, resolve)));
+  const fetched = (...mains: number[]): Promise<unknown> =>
+    new Promise((resolve) =>
+      assert.ok(
+        harness.backend.prefetchRecords!(
+          mains.flatMap((main) => [main, 0]),
+          resolve,
+        ),
+      ),
+    );
   try {
     for (let round = 0; round < 2000; round++) {
       const at = pages[random.below(pages.length)]!;
@@ -198,7 +205,7 @@ test("a prefetch completes whatever the file contains, since LMDB may be writing
       for (let i = 0; i < 4; i++)
         page[(pageBytes + 64 - random.below(i === 0 ? 64 : 400)) % pageBytes] = random.below(256);
       writeSync(file, page, 0, pageBytes, at);
-      await Promise.all([fetched(2), fetched(2 + random.below(keys))]);
+      await fetched(2 + random.below(keys), 2);
       writeSync(file, original, at, pageBytes, at);
     }
   } finally {

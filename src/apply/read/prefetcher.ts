@@ -1,9 +1,9 @@
 /**
  * Keeps requests from blocking the apply thread on disk reads, which would run serially and delay all other work. Once
  * the thread has had a major page fault, native threads load the records that later reads and entries need into the page
- * cache, several at a time. Each request is then served normally. Prefetching stops after a run of page cache hits.
+ * cache, one batch at a time. Each request is then served normally. Prefetching stops after a run of page cache hits.
  *
- * Limit: at most `prefetchesMax` prefetches are in flight. Further records are read directly.
+ * Limit: no prefetch starts while `prefetchesMax` records are in flight. Further records are read directly.
  */
 import { EntryType } from "../../platform/base/index.js";
 import { OpKind, RaftRequestFields, RequestField } from "../../proto/index.js";
@@ -106,19 +106,15 @@ export class Prefetcher {
 
   /** Like `beginRead`, for records that are each given as their main and their sub revision. */
   beginRecords(revisions: readonly number[], onFetched: () => void): boolean {
-    const { backend } = this.#options;
-    let remaining = 0;
+    const records = revisions.length / 2;
     const fetched = (hasWaited: boolean): void => {
-      this.#pending--;
-      this.#hits = hasWaited ? 0 : this.#hits + 1;
-      if (--remaining === 0) onFetched();
+      this.#pending -= records;
+      this.#hits = hasWaited ? 0 : this.#hits + records;
+      onFetched();
     };
-    for (let at = 0; at < revisions.length && this.#pending < prefetchesMax; at += 2) {
-      if (backend.prefetchRecord?.(revisions[at]!, revisions[at + 1]!, fetched) !== true) continue;
-      this.#pending++;
-      remaining++;
-    }
-    if (remaining === 0) this.#hits++;
-    return remaining > 0;
+    const isStarted = records > 0 && this.#options.backend.prefetchRecords?.(revisions, fetched) === true;
+    if (isStarted) this.#pending += records;
+    else this.#hits++;
+    return isStarted;
   }
 }

@@ -9,14 +9,14 @@ import {
   type RangeRequestInit,
 } from "../../proto/index.js";
 import { callRecord, type Reply } from "../../platform/native/batches.test-support.js";
-import { methods, Harness } from "../harness.test-support.js";
+import { methods, Harness, type HarnessOptions } from "../harness.test-support.js";
 
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
-const rangeStream = methods.indexOf("/etcdserverpb.KV/RangeStream");
+const rangeStream = methods.indexOf("rangeStream");
 const tooMany = "etcdserver: too many requests";
 
-async function filled(keys: number): Promise<Harness> {
-  const harness = await Harness.open();
+async function filled(keys: number, options: HarnessOptions = {}): Promise<Harness> {
+  const harness = await Harness.open(options);
   for (let i = 0; i < keys; i++)
     harness.applyAsFollower({ put: { key: Buffer.from(`k${String(i).padStart(6, "0")}`) } });
   return harness;
@@ -76,7 +76,7 @@ test("a long message is read in slices, with puts in between", async () => {
     harness.calls.beginTurn();
     harness.calls.work();
   }
-  assert.ok(turns >= keys / 512, `${turns} turns`);
+  assert.ok(turns >= keys / 1024, `${turns} turns`);
   const [message] = harness.takeReplies().filter(({ callId }) => callId === 1);
   assert.ok(decodeRangeStreamResponse(message!.message).rangeResponse!.kvs.length >= keys);
 });
@@ -95,15 +95,28 @@ test("the revision of an in-progress long delete is still a future revision", as
   assert.equal(harness.store.currentRevision, currentRevision + 1);
 });
 
-test("a compaction in the middle of a message fails the stream", async () => {
-  const harness = await filled(3000);
-  openStream(harness, 1, { ...all, revision: 2000, limit: -1 });
-  harness.calls.beginTurn();
+test("a compaction lets the message in progress finish, and fails the next one", async () => {
+  const harness = await filled(3000, { readSlice: { keys: 1, bytes: 1 } });
+  openStream(harness, 1, { ...all, revision: 2000 });
   harness.calls.work();
   assert.deepEqual(harness.takeReplies(), []);
   harness.applyAsFollower({ compaction: { revision: 2500 } });
+  assert.equal(decodeRangeStreamResponse(harness.finishReads()[0]!.message).rangeResponse!.kvs.length, 10);
+  sendControl(harness, 1, CallKind.Writable);
   const replies = harness.finishReads();
   assert.deepEqual([replies.length, textOf(replies, 1)], [1, "etcdserver: mvcc: required revision has been compacted"]);
+});
+
+test("enabling auth between two messages fails a stream without credentials", async () => {
+  const harness = await filled(100);
+  const { auth } = harness;
+  harness.accept(callRecord(1, rangeStream, encodeRangeRequest(all)));
+  assert.equal(harness.finishReads().length, 1);
+  auth.addUser({ name: "root", password: "", hashedPassword: "", options: undefined });
+  auth.grantRole({ user: "root", role: "root" });
+  assert.equal(auth.enable(), null);
+  sendControl(harness, 1, CallKind.Writable);
+  assert.equal(textOf(harness.finishReads(), 1), "etcdserver: revision of auth store is old");
 });
 
 test("a permission change between two messages fails the stream", async () => {

@@ -14,32 +14,31 @@ import {
   TxnTag,
 } from "../../proto/index.js";
 import {
+  FoundRecords,
   RevisionStatus,
+  type KeySpan,
   type MvccStore,
-  type RangeQuery,
   type RangeScan,
-  type RangeSink,
 } from "../../storage/mvcc/index.js";
 
 /** A range with more records is left out. Reader threads serve it, or it runs in time slices. */
 const rangeRecordsMax = 100;
-const scanLimits = { keys: 4 * rangeRecordsMax, bytes: Infinity };
+const keysVisitedMax = 4 * rangeRecordsMax;
 /** Further nested transactions are left out after this many comparisons and operations, to bound the time. */
 const txnFieldsMax = 384;
-
-type KeyRange = Pick<RangeQuery, "bytes" | "keyStart" | "keyEnd" | "endStart" | "endEnd">;
 
 export interface PreviousValueWatchers {
   /** Returns whether a change of this key would be sent to a watcher together with the previous value. */
   wantsPrevious(bytes: Uint8Array, keyStart: number, keyEnd: number): boolean;
 }
 
-export class RecordsToRead implements RangeSink {
+export class RecordsToRead {
   /** The records added since `clear`, each as its main and its sub revision. */
   readonly revisions: number[] = [];
   readonly #store: MvccStore;
   readonly #watchers: PreviousValueWatchers;
   readonly #scan: RangeScan;
+  readonly #found = new FoundRecords();
   readonly #cursor = new FieldCursor();
   readonly #op = new OpReader();
   readonly #range = new RangeFields();
@@ -104,30 +103,23 @@ export class RecordsToRead implements RangeSink {
     return fields;
   }
 
-  #addRange(range: KeyRange, revision: number, requestedLimit: number): void {
+  #addRange(range: KeySpan, revision: number, requestedLimit: number): void {
     const { bytes, keyStart, keyEnd, endStart, endEnd } = range;
     if (this.#store.checkRevision(revision) !== RevisionStatus.Ok) return;
     if (endStart === endEnd) return this.#addKey(range, revision);
     const limit = Math.min(requestedLimit > 0 ? requestedLimit : Infinity, rangeRecordsMax + 1);
-    const before = this.revisions.length;
-    const keys = { bytes, keyStart, keyEnd, endStart, endEnd };
-    this.#scan.start({ ...keys, revision, limit, count: false, countOnly: false, keysOnly: false });
-    if (!this.#scan.next(this, scanLimits) || this.#scan.returned > rangeRecordsMax) this.revisions.length = before;
+    const found = this.#found;
+    found.clear();
+    this.#scan.start({ bytes, keyStart, keyEnd, endStart, endEnd, revision, limit, count: false, countOnly: false });
+    if (!this.#scan.next(found, keysVisitedMax) || found.length > rangeRecordsMax) return;
+    for (let row = 0; row < found.length; row++) this.revisions.push(found.modMain(row), found.modSub(row));
   }
 
-  #addKey({ bytes, keyStart, keyEnd }: Pick<KeyRange, "bytes" | "keyStart" | "keyEnd">, revision: number): void {
+  #addKey({ bytes, keyStart, keyEnd }: Pick<KeySpan, "bytes" | "keyStart" | "keyEnd">, revision: number): void {
     const store = this.#store;
     if (!store.findKey(bytes, keyStart, keyEnd, revision)) return;
     const { foundModRevision: main, foundModSub: sub } = store;
     // A guarded update names its key in both branches.
     if (this.revisions.at(-2) !== main || this.revisions.at(-1) !== sub) this.revisions.push(main, sub);
   }
-
-  recordRefs(mains: Float64Array, subs: Uint32Array, count: number): number {
-    for (let i = 0; i < count; i++) this.revisions.push(mains[i]!, subs[i]!);
-    return 0;
-  }
-
-  /** Never called, because this sink receives revisions instead of record bytes. */
-  record(): void {}
 }

@@ -1,6 +1,6 @@
 /**
  * Determines which branches a transaction takes, by evaluating the compares of its whole tree against the state before
- * it. A range compare can cover any number of keys, so this runs in slices. Nothing may be written between the slices.
+ * it. A range compare can cover any number of keys, so this runs in slices, during which that revision must stay readable.
  *
  *   begin → step until true
  *
@@ -31,6 +31,8 @@ export class TxnPath {
   bytes: Uint8Array = new Uint8Array(0);
   start = 0;
   end = 0;
+  /** The revision at which the compares are evaluated. */
+  revision = 0;
   // Byte range and branch of the transaction at each nesting depth.
   readonly #starts: number[] = [];
   readonly #ends: number[] = [];
@@ -48,7 +50,8 @@ export class TxnPath {
   }
 
   /** Starts on the TxnRequest in `bytes[start, end)`, which must stay valid. */
-  begin(bytes: Uint8Array, start: number, end: number): void {
+  begin(bytes: Uint8Array, start: number, end: number, revision: number): void {
+    this.revision = revision;
     this.bytes = bytes;
     this.start = start;
     this.end = end;
@@ -71,7 +74,7 @@ export class TxnPath {
       }
       if (!this.#merge) return true;
       const merged = mergeVariants(this.bytes, this.start, this.end);
-      this.begin(merged, 0, merged.length);
+      this.begin(merged, 0, merged.length, this.revision);
     }
   }
 
@@ -91,13 +94,11 @@ export class TxnPath {
         this.#choose(cursor);
         return true;
       }
-      this.#compare.start(this.bytes, cursor.start, cursor.end, 0);
+      this.#compare.start(this.bytes, cursor.start, cursor.end, this.revision);
       this.#comparing = true;
       this.compares++;
     }
-    const isKnown = this.#compare.step(slice);
-    slice.keys -= this.#compare.workDone;
-    if (!isKnown) return false;
+    if (!this.#compare.step(slice)) return false;
     this.#comparing = false;
     this.#succeeded = this.#compare.result;
     return true;

@@ -140,7 +140,7 @@ test("memory stays bounded however many users alternate", async () => {
 test("as in etcd, a denied range counts as a failed request but not as a range", async () => {
   const { harness } = await harnessWithUsers();
   const { ranges } = harness.applier.counts;
-  harness.accept(callRecord(1, methods.indexOf("/etcdserverpb.KV/Range"), encodeRangeRequest({ key: bytes("r") })));
+  harness.accept(callRecord(1, methods.indexOf("range"), encodeRangeRequest({ key: bytes("r") })));
   assert.equal(harness.takeReplies()[0]?.text, "etcdserver: user name is empty");
   assert.equal(harness.applier.counts.ranges, ranges);
   const text = harness.registry.text();

@@ -188,14 +188,19 @@ export class Authorizer {
     this.#rejection = checkIdentity(identity, this.#rights, this.#auth.revision);
   }
 
-  get #hasInvalidToken(): boolean {
+  /** The name of the current caller, or "" if it has no valid credentials. */
+  get user(): string {
+    return this.#identity.user;
+  }
+
+  #hasInvalidToken(): boolean {
     return this.#identity === invalidTokenIdentity;
   }
 
   /** Requires the root role. A token from an older auth revision is accepted. */
   checkAdmin(): EtcdErrorClass | null {
     if (!this.isEnabled) return null;
-    if (this.#hasInvalidToken) return ErrInvalidAuthToken;
+    if (this.#hasInvalidToken()) return ErrInvalidAuthToken;
     if (this.#identity.user === "") return ErrUserEmpty;
     if (this.#rights === undefined) return ErrUserNotFound;
     return this.#rights.isRoot ? null : ErrPermissionDenied;
@@ -212,19 +217,19 @@ export class Authorizer {
 
   /** Requires no token, but rejects an invalid one. */
   checkToken(): EtcdErrorClass | null {
-    return this.isEnabled && this.#hasInvalidToken ? ErrInvalidAuthToken : null;
+    return this.isEnabled && this.#hasInvalidToken() ? ErrInvalidAuthToken : null;
   }
 
   /** Allows access to a user's details for that user and for administrators. */
   checkUserAccess(name: string): EtcdErrorClass | null {
     const rejection = this.checkAdmin();
-    return rejection !== null && !this.#hasInvalidToken && name === this.#identity.user ? null : rejection;
+    return rejection !== null && !this.#hasInvalidToken() && name === this.#identity.user ? null : rejection;
   }
 
   /** Allows access to a role's details for users with that role and for administrators. */
   checkRoleAccess(name: string): EtcdErrorClass | null {
     const rejection = this.checkAdmin();
-    const isOwn = !this.#hasInvalidToken && this.#auth.userOf(this.#identity.user)?.roles.includes(name) === true;
+    const isOwn = !this.#hasInvalidToken() && this.#auth.userOf(this.#identity.user)?.roles.includes(name) === true;
     return isOwn ? null : rejection;
   }
 

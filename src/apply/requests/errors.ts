@@ -1,23 +1,18 @@
 /** Errors for reads of unavailable revisions and for responses that are too large to send. */
 import { memoryBudget } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, GrpcCode, type EtcdErrorClass } from "../../proto/errors/index.js";
-import type { ReplyBatchWriter } from "../../platform/native/index.js";
-import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
+import { RevisionStatus } from "../../storage/mvcc/index.js";
 
-/** Returns the error for a Range's revision status, or null if the revision can be read. */
+/** Returns the error for a revision's status, or null if the revision can be read. */
 export function revisionError(status: RevisionStatus): EtcdErrorClass | null {
   if (status === RevisionStatus.Ok) return null;
   return status === RevisionStatus.Future ? ErrFutureRevision : ErrCompacted;
 }
 
-/**
- * Checks the revision of a Range within a transaction. Unlike in a standalone Range, a negative revision is compared as
- * is, so it can be below the compact revision.
- */
-export function checkTxnRangeRevision(revision: number, store: MvccStore): EtcdErrorClass | null {
-  if (revision === 0) return null;
-  if (revision > store.currentRevision) return ErrFutureRevision;
-  return revision < store.compactRevision ? ErrCompacted : null;
+/** A gRPC status with which a call fails. */
+export interface Failure {
+  readonly code: GrpcCode;
+  readonly message: string;
 }
 
 /**
@@ -26,15 +21,21 @@ export function checkTxnRangeRevision(revision: number, store: MvccStore): EtcdE
  */
 export const { responseBytesMax } = memoryBudget();
 
-/** Returns gRPC's error for an oversized message of `size` bytes. */
-export function tooLargeError(size: number): { readonly code: GrpcCode; readonly message: string } {
-  const message = `grpc: trying to send message larger than max (${size} vs. ${responseBytesMax})`;
+/** Returns gRPC's error for an oversized message of at least `size` bytes. */
+export function tooLargeError(size: number, sizeMax = responseBytesMax): Failure {
+  const message = `grpc: trying to send message larger than max (${size} vs. ${sizeMax})`;
   return { code: GrpcCode.ResourceExhausted, message };
 }
 
-/** Discards the current response, which has grown too large, and responds with gRPC's error instead. */
-export function rejectTooLarge(replies: ReplyBatchWriter, callId: number): void {
-  replies.abandon();
-  const { code, message } = tooLargeError(responseBytesMax + 1);
-  replies.status(callId, code, message);
+/** The revisions of the store before and after a write. They are equal if it has changed nothing. */
+export interface WriteRevisions {
+  readonly before: number;
+  readonly after: number;
+}
+
+/** Returns the error for a write whose response cannot be sent. A plain error would imply that nothing has changed. */
+export function afterWrite(failure: Failure, { before, after }: WriteRevisions): Failure {
+  if (after === before) return failure;
+  const message = `etcdserver: the write was applied at revision ${after}, but its response was not sent: ${failure.message}`;
+  return { code: failure.code, message };
 }

@@ -109,6 +109,8 @@ interface TenantUsage {
 /** The state from which metrics are read at scrape time. */
 interface MeasuredState {
   readonly tenants: TenantUsage;
+  /** Whether metrics may name key prefixes. */
+  readonly showsNames?: boolean | undefined;
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly membership: MembershipStore;
@@ -132,6 +134,8 @@ export class ApplyMetrics {
   readonly #requestsFailed = new Map<RequestType, Histogram>();
   /** Offset that converts a time on the main thread's clock to this thread's clock. */
   mainClockOffsetMs = 0;
+  /** Also receives the latency of each request, in milliseconds. */
+  latencyObserver: { observe(milliseconds: number): void } | undefined;
   readonly #alarms: Metric<Value>;
   readonly #slowApplies: Value;
   readonly #commits: Histogram;
@@ -202,7 +206,9 @@ export class ApplyMetrics {
       series = this.#requests.with({ type, success: String(success) });
       known.set(type, series);
     }
-    series.observe(Math.max(0, nowMs - startMs - this.mainClockOffsetMs) / 1000);
+    const milliseconds = Math.max(0, nowMs - startMs - this.mainClockOffsetMs);
+    series.observe(milliseconds / 1000);
+    this.latencyObserver?.observe(milliseconds);
   }
 
   slowApply(): void {
@@ -316,15 +322,15 @@ export class ApplyMetrics {
     });
   }
 
-  #attachTenants({ tenants }: MeasuredState): void {
+  #attachTenants({ tenants, showsNames }: MeasuredState): void {
     const registry = this.#registry;
     const used = registry.gaugeVector("etcd_prefix_usage");
     const quotas = registry.gaugeVector("etcd_prefix_quota");
     const rejected = registry.counterVector("etcd_prefix_quota_refused_requests_total");
     registry.onCollect(() => {
       for (const metric of [used, quotas, rejected]) metric.clear();
-      for (const each of tenants.quotas.all) {
-        const prefix = Buffer.from(each.quota.prefix).toString();
+      for (const [i, each] of tenants.quotas.all.entries()) {
+        const prefix = showsNames === true ? Buffer.from(each.quota.prefix).toString() : `#${i + 1}`;
         for (const of of ["keys", "bytes"] as const) {
           used.with({ prefix, of }).set(each[of]);
           if (each.quota[of] > 0) quotas.with({ prefix, of }).set(each.quota[of]);

@@ -4,7 +4,6 @@
  */
 import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
-import type { KeyValueReader } from "../../storage/mvcc/index.js";
 
 /** Call ID of a request that no call waits for. */
 export const noCall = 0;
@@ -97,33 +96,6 @@ export function writeDelimited(
   bytes[at++] = tag;
   at = writeVarint(end - start, bytes, at);
   return copyBytes(source, start, end, bytes, at);
-}
-
-/**
- * Writes the marshaled mvccpb.KeyValue in `source[start, end)` as a length-delimited field, omitting its value. Uses
- * `kv` to decode it.
- */
-export function writeWithoutValue(
-  writer: ReplyBatchWriter,
-  at: number,
-  tag: number,
-  source: Uint8Array,
-  start: number,
-  end: number,
-  kv: KeyValueReader,
-): number {
-  kv.read(source, start, end);
-  const length = kv.valueEnd - kv.valueStart;
-  if (length === 0) return writeDelimited(writer, at, tag, source, start, end);
-  const valueField = kv.valueStart - 1 - sizeVarint(length);
-  const kept = valueField - start + end - kv.valueEnd;
-  writer.ensure(at + 11 + kept);
-  const { bytes } = writer;
-  bytes[at] = tag;
-  const fields = writeVarint(kept, bytes, at + 1);
-  bytes.set(source.subarray(start, valueField), fields);
-  bytes.set(source.subarray(kv.valueEnd, end), fields + valueField - start);
-  return fields + kept;
 }
 
 /** Starts a length-delimited field whose length is not known yet. Returns the offset of its content. */

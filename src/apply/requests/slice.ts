@@ -4,8 +4,8 @@
  */
 import type { SliceLimits } from "../../storage/mvcc/index.js";
 
-/** Work budget for one time slice of a delete, transaction or lease revoke: about 1–2 ms. */
-export const writeSlice: SliceLimits = { keys: 512, bytes: 256 << 10 };
+/** Work budget for one time slice of a read, a delete, a transaction or a lease revoke: about 1–2 ms. */
+export const usualSlice: SliceLimits = { keys: 512, bytes: 256 << 10 };
 
 export class Slice implements SliceLimits {
   /** Number of keys that may still be examined, and of bytes that may still be written. */
@@ -22,3 +22,6 @@ export class Slice implements SliceLimits {
     return this.keys <= 0 || this.bytes <= 0;
   }
 }
+
+/** Work that yields whenever its `Slice` is used up, and is resumed once that has been refilled. */
+export type Sliced<Result> = Generator<void, Result, void>;

@@ -10,12 +10,17 @@
  * The same happens to a watcher whose response filled its stream. Otherwise it alone would continue, and the stream's
  * other watchers would starve.
  *
+ * A revision can be larger than memory. Reading therefore stops as soon as a watcher is overfull, which means that its
+ * events exceed one message. It is sent those that fit, and leaves the pass with the position of the next one. If that
+ * is within a revision, the message is a fragment. A watcher that accepts no fragments cannot get such a revision.
+ *
  * Invariants: each watcher has been offered every record from its `minRevision` up to, but excluding, `#position`.
  * Records of an open transaction are above the current revision and are not visible.
  */
 import { bufferBytes } from "../../platform/base/index.js";
 import type { RecordVisitor, ScanPosition } from "../../storage/backend/index.js";
-import type { EventBatch } from "./event-batch.js";
+import type { ResponseBudget } from "../read/response-budget.js";
+import { EventCursor, type EventBatch } from "./event-batch.js";
 import type { LongResponse } from "./long-response.js";
 import type { SendTimes } from "./metrics.js";
 import { PreviousPrefetch, type PreviousPrefetchDependencies } from "./previous-prefetch.js";
@@ -55,12 +60,18 @@ export interface CatchUpDependencies extends PreviousPrefetchDependencies {
   readonly responses: WatchResponses;
   readonly times: SendTimes;
   readonly batches: BatchPool;
+  readonly budget: ResponseBudget;
   /** Builds very large watch responses over several time slices. Shared by all catch-up passes. */
   readonly long: LongResponse;
   /** Called with watchers that have caught up to the current revision. */
   readonly joined: (group: RangeIndex) => void;
   /** Called when a watcher has left the catch-up pass because its client has too many unread bytes. */
   readonly held: (watcher: Watcher) => void;
+  /** Called when a watcher has left the catch-up pass, and needs another one now, or once the budget has room. */
+  readonly requeued: (watcher: Watcher) => void;
+  readonly deferred: (watcher: Watcher) => void;
+  /** Called when a watcher has left the catch-up pass because its events of this revision exceed the largest response. */
+  readonly tooLarge: (watcher: Watcher, revision: number) => void;
   /** Called when a watcher has been sent a response, so that other watchers go first next time. */
   readonly sent: (watcher: Watcher) => void;
   /** Returns a 32-bit rank. The smaller it is, the longer the watcher has waited for a response. */
@@ -82,14 +93,19 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   readonly #fullSlots: number[] = [];
   /** The watcher for which a very large response is being built over several time slices, if any. */
   #longResponseWatcher: Watcher = none;
+  /** The first of that watcher's buffered events that the response leaves out, or null if it has all of them. */
+  #rest: EventCursor | null = null;
+  /** The slots whose events exceed one message. */
+  readonly #overfullSlots: number[] = [];
   /**
    * The event batch slots (one per watcher) whose events are being sent, in send order, and the position of the next
    * one. Null if nothing is being sent.
    */
   #sending: Float64Array | null = null;
   #sendingAt = 0;
-  /** The revision being read, and whether the current record is a delete. */
+  /** The revision of the current record, and whether it is a delete. */
   #lastMain = 0;
+  #lastSub = 0;
   #isDelete = false;
   /**
    * Main and sub revision of the record at which `visit` stopped the scan, and at which the next time slice resumes.
@@ -101,23 +117,23 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   #sliceStart = 0;
 
   /**
-   * `index` holds the watchers to catch up; other code may modify it only with `delete`. `from` is the lowest revision
-   * that any watcher needs. If `keepsRecords` is true, compactions wait until this pass has read the records that they
-   * would remove; see `CatchUps.firstUnread`.
+   * `index` holds the watchers to catch up; other code may modify it only with `delete`. `from` is the first record that
+   * any watcher needs. If `keepsRecords` is true, compactions wait until this pass has read the records that they would
+   * remove; see `CatchUps.firstUnread`.
    */
-  constructor(dependencies: CatchUpDependencies, index: RangeIndex, from: number, keepsRecords = false) {
+  constructor(dependencies: CatchUpDependencies, index: RangeIndex, from: ScanPosition, keepsRecords = false) {
     this.#dependencies = dependencies;
     this.#keepsRecords = keepsRecords;
     this.index = index;
     this.#watchers = dependencies.watchers;
     this.#batch = dependencies.batches.acquire();
-    this.#position = { main: from, sub: 0 };
+    this.#position = { ...from };
     this.#prefetch = new PreviousPrefetch(dependencies);
   }
 
-  /** Whether `step` can do nothing until other threads have read from the disk. */
-  get waitsForDisk(): boolean {
-    return this.#prefetch.isLoading;
+  /** Whether `step` can do nothing until other threads have read records, or the response budget has room. */
+  get isWaiting(): boolean {
+    return this.#prefetch.isLoading || (this.#longResponseWatcher !== none && this.#dependencies.long.isWaiting);
   }
 
   /** Number of events buffered and not yet sent, counted once for each watcher that will receive them. */
@@ -151,13 +167,17 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     if (this.#longResponseWatcher !== none && !this.#stepLong(this.#longResponseWatcher)) return false;
     if (this.index.size === 0) return true;
     if (this.#sending !== null) return this.#send(bytesMax) && this.#isDone;
+    if (this.#overfullSlots.length > 0) {
+      this.#sendOverfull();
+      return false;
+    }
     this.#cancelCompacted();
     if (!this.#prefetch.prepare(this.index, this.#position, slice)) return false;
     const atEnd = this.#read();
     // Events are sent only at the end of a revision. Unless `visit` stopped the scan at a revision boundary, the scan
     // may have ended in the middle of one.
-    if (!atEnd && this.#cutMain === 0) return false;
-    if (atEnd || this.#batchIsFull || this.#fullSlots.some((slot) => this.#needsLong(slot))) {
+    if (this.#overfullSlots.length > 0 || (!atEnd && this.#cutMain === 0)) return false;
+    if (atEnd || this.#batchIsFull() || this.#fullSlots.some((slot) => this.#needsLong(slot))) {
       this.#sending = this.#sendOrder();
       this.#sendingAt = 0;
       if (atEnd) this.#releaseIdleWatchers();
@@ -233,15 +253,20 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     return this.#position.main > this.#dependencies.store.currentRevision;
   }
 
+  /** The last revision that has been read completely. Headers carry it, because clients resume after their revision. */
+  get #readRevision(): number {
+    return this.#position.main - 1;
+  }
+
   /**
    * Whether enough events are buffered that the current time slice should stop reading at the next revision boundary.
    */
-  get #isSliceDone(): boolean {
+  #isSliceDone(): boolean {
     const gathered = this.#batch.deliveries - this.#sliceStart;
-    return this.#fullSlots.length > 0 || gathered >= slice.deliveries || this.#batchIsFull;
+    return this.#fullSlots.length > 0 || gathered >= slice.deliveries || this.#batchIsFull();
   }
 
-  get #batchIsFull(): boolean {
+  #batchIsFull(): boolean {
     return this.#batch.length >= batchBytesMax || this.#batch.deliveries >= deliveriesMax;
   }
 
@@ -264,26 +289,28 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   }
 
   get hasEnough(): boolean {
-    return this.#cutMain !== 0;
+    return this.#cutMain !== 0 || this.#overfullSlots.length > 0;
   }
 
   visit(main: number, sub: number, tombstone: boolean, bytes: Uint8Array, start: number, end: number): void {
     const isNew = main !== this.#lastMain;
     const isAbove = main > this.#dependencies.store.currentRevision;
-    if (isAbove || (isNew && this.#isSliceDone)) {
+    if (isAbove || (isNew && this.#isSliceDone())) {
       this.#cutMain = main;
       this.#cutSub = sub;
       return;
     }
     this.#lastMain = main;
+    this.#lastSub = sub;
     this.#isDelete = tombstone;
-    this.#batch.offer(this.index, this, bytes, start, end, tombstone, main);
+    this.#batch.offer(this.index, this, bytes, start, end, tombstone, main, sub);
   }
 
   matched(watcher: Watcher): void {
     const main = this.#lastMain;
     const watchers = this.#watchers;
     if (main < watchers.minRevision(watcher)) return;
+    if (main === watchers.minRevision(watcher) && this.#lastSub < watchers.firstSub(watcher)) return;
     const batch = this.#batch;
     const { pending } = batch;
     const slot = pending.slotOf(watcher);
@@ -291,6 +318,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     if (!watchers.wants(watcher, this.#isDelete)) return;
     batch.deliver(watcher);
     if (pending.bytes(slot) >= this.#bytesMax(pending.events(slot))) this.#markFull(slot);
+    if (this.#dependencies.responses.isOverfull(slot, batch)) this.#overfullSlots.push(slot);
   }
 
   /** Returns the size limit for a response with this many events. */
@@ -317,7 +345,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     for (let written = 0; this.#sendingAt < order.length && written < bytesMax; this.#sendingAt++) {
       const slot = order[this.#sendingAt]!;
       if (this.#needsLong(slot) && this.#maySend(slot)) {
-        if (this.#beginLong(slot)) this.#sendingAt++;
+        if (this.#beginLong(slot, false)) this.#sendingAt++;
         break;
       }
       written += this.#sendTo(slot);
@@ -335,13 +363,13 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
    * Returns the bytes written.
    */
   #sendTo(slot: number): number {
-    const { responses, store } = this.#dependencies;
+    const { responses } = this.#dependencies;
     const { pending } = this.#batch;
     if (!this.#belongsToPass(slot)) return 0;
     if (pending.firstDelivery(slot) === none) pending.release(slot);
     else if (!this.#maySend(slot)) this.#holdWatcher(slot);
     else {
-      const written = responses.sendEvents(slot, this.#batch, store.currentRevision);
+      const written = responses.sendEvents(slot, this.#batch, this.#readRevision);
       this.#afterSend(pending.watcher(slot));
       return written;
     }
@@ -357,29 +385,70 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
     const watchers = this.#watchers;
     if (watchers.group(watcher) !== this.index.number) return;
     sent(watcher);
-    if (this.#isDone || responses.maySend(watchers.stream(watcher))) return;
+    if (this.#isDone || responses.maySend(watchers.stream(watcher), watcher)) return;
     watchers.setMinRevision(watcher, this.#position.main);
     this.index.delete(watcher);
     held(watcher);
   }
 
   #maySend(slot: number): boolean {
-    return this.#dependencies.responses.maySend(this.#watchers.stream(this.#batch.pending.watcher(slot)));
+    const watcher = this.#batch.pending.watcher(slot);
+    return this.#dependencies.responses.maySend(this.#watchers.stream(watcher), watcher);
   }
 
   #needsLong(slot: number): boolean {
     return this.#dependencies.long.isNeededFor(slot, this.#batch) && this.#belongsToPass(slot);
   }
 
+  /** Starts the response for the last overfull slot, if that still needs one. */
+  #sendOverfull(): void {
+    const slot = this.#overfullSlots.at(-1)!;
+    if (this.#belongsToPass(slot)) {
+      if (!this.#maySend(slot)) this.#holdWatcher(slot);
+      else if (!this.#beginLong(slot, true)) return;
+    }
+    this.#overfullSlots.pop();
+  }
+
   /**
-   * Starts building a very large response, over several time slices, for the watcher in `slot` of the event batch.
-   * Returns false if another catch-up pass is building one.
+   * Starts building a very large response, over several time slices, for the watcher in `slot` of the event batch. If
+   * `isOverfull`, it has only the events that fit. Returns false if another catch-up pass is building one.
    */
-  #beginLong(slot: number): boolean {
-    const { long, store } = this.#dependencies;
+  #beginLong(slot: number, isOverfull: boolean): boolean {
+    const { budget, long, responses, tooLarge, deferred } = this.#dependencies;
     if (!long.isIdle) return false;
-    long.begin(slot, this.#batch, store.currentRevision);
-    this.#longResponseWatcher = this.#batch.pending.watcher(slot);
+    const [batch, watchers] = [this.#batch, this.#watchers];
+    const { pending } = batch;
+    const watcher = pending.watcher(slot);
+    const maySplit = watchers.fragment(watcher);
+    if (isOverfull && !maySplit && pending.firstRevision(slot) === this.#lastMain) {
+      this.#leavePass(watcher);
+      tooLarge(watcher, this.#lastMain);
+      return true;
+    }
+    if (budget.poll()) {
+      this.#leavePass(watcher);
+      deferred(watcher);
+      return true;
+    }
+    const cursor = new EventCursor().reset(batch, pending.firstDelivery(slot), watchers.prevKv(watcher));
+    const rest = (this.#rest = isOverfull ? cursor.copy() : null);
+    const whole = { events: pending.events(slot), bytes: pending.bytes(slot), lastRevision: 0 };
+    const size =
+      rest?.skip(Infinity, responses.eventBytesMax(slot, batch), maySplit ? Infinity : this.#lastMain) ?? whole;
+    const revision = rest === null ? this.#readRevision : batch.revisionOf(rest.event) - 1;
+    const stream = watchers.stream(watcher);
+    // A client holds all fragments of a response, so few follow each other unless they belong to one revision.
+    // Fragments also hold up the other watchers of the stream, which get their turn between whole responses.
+    const mayGrow = maySplit && stream.watchers.size === 1 && stream.fragmentedBytes + size.bytes < fewEventsBytesMax;
+    const isFragment = rest !== null && (size.lastRevision > revision || mayGrow);
+    if (isFragment) {
+      stream.fragmented = watcher;
+      stream.fragmentedBytes += size.bytes;
+    }
+    pending.release(slot);
+    long.begin({ watcher, cursor, ...size, revision, isFragment });
+    this.#longResponseWatcher = watcher;
     return true;
   }
 
@@ -388,13 +457,28 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
    */
   #stepLong(watcher: Watcher): boolean {
     const { long, times } = this.#dependencies;
+    const isDropped = long.isDropped;
     times.begin();
     const isOver = long.step();
     times.eventsSent();
     if (!isOver) return false;
     this.#longResponseWatcher = none;
-    this.#afterSend(watcher);
+    if (isDropped) return true;
+    if (this.#rest === null) this.#afterSend(watcher);
+    else this.#continueLater(watcher, this.#rest.event);
     return true;
+  }
+
+  /** Removes a watcher that has been sent the events before this one. Another pass reads the rest again. */
+  #continueLater(watcher: Watcher, event: number): void {
+    const { responses, sent, held, requeued } = this.#dependencies;
+    const stream = this.#watchers.stream(watcher);
+    this.#watchers.setMinRevision(watcher, this.#batch.revisionOf(event));
+    if (stream.fragmented === watcher) stream.fragmentedSub = this.#batch.subOf(event);
+    this.index.delete(watcher);
+    sent(watcher);
+    if (responses.maySend(stream, watcher)) requeued(watcher);
+    else held(watcher);
   }
 
   #holdWatcher(slot: number): void {

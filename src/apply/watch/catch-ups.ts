@@ -3,8 +3,9 @@
  * pass (a shared replay of history), or in a running pass. Waiting watchers are grouped by how far they lag, so that
  * one that needs a few revisions does not wait for one that needs a million.
  */
+import type { Clock } from "../../platform/base/index.js";
 import { CatchUp, type CatchUpDependencies } from "./catch-up.js";
-import type { RangeIndex } from "./range-index.js";
+import type { MatchVisitor, RangeIndex } from "./range-index.js";
 import type { WatchStream } from "./watch-stream.js";
 import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import { emptyList, none, type Watcher } from "./watcher.js";
@@ -21,6 +22,15 @@ const portionMin = 128;
 interface Pass {
   readonly catchUp: CatchUp;
   readonly near: boolean;
+  /** Whether its watchers follow the current writes. */
+  readonly isLive: boolean;
+}
+
+/** The iteration of the apply loop in which passes run. */
+interface Turn {
+  readonly clock: Clock;
+  /** Sends the buffered responses if they have grown large. */
+  readonly flushIfLarge: () => void;
 }
 
 export class CatchUps {
@@ -31,24 +41,45 @@ export class CatchUps {
   readonly #passes: Pass[] = [];
   /** The streams of which only some held watchers have been released, each with the size of its next portion. */
   readonly #nextPortions = new Map<WatchStream, number>();
+  /** The streams with a watcher that is held until clients have read enough for the response budget. */
+  readonly #deferred = new Set<WatchStream>();
   /**
    * Counter, modulo 2^32, that stamps each watcher when it starts waiting, so that the longest-waiting one is sent
    * events first. It starts just before the wraparound, so that this case is routinely exercised.
    */
   #sequence = 2 ** 32 - 13;
+  readonly #turn: Turn;
+  /** When this iteration of the apply loop began, or Infinity if no pass was running then. */
+  #turnStartMs = Infinity;
 
-  constructor(dependencies: Omit<CatchUpDependencies, "held" | "sent" | "waitOrderOf">) {
+  constructor(
+    dependencies: Omit<CatchUpDependencies, "held" | "requeued" | "deferred" | "sent" | "waitOrderOf">,
+    turn: Turn,
+  ) {
+    this.#turn = turn;
     this.#watchers = dependencies.watchers;
     const held = (watcher: Watcher): void => this.#holdKeepingOrder(watcher);
     const sent = (watcher: Watcher): void => this.#moveToBack(watcher);
-    this.#dependencies = { ...dependencies, held, sent, waitOrderOf: (watcher) => this.#waitOrderOf(watcher) };
+    const requeued = (watcher: Watcher): void => this.#queue(watcher);
+    const deferred = (watcher: Watcher): void => {
+      held(watcher);
+      this.#deferred.add(this.#watchers.stream(watcher));
+    };
+    this.#dependencies = {
+      ...dependencies,
+      held,
+      requeued,
+      deferred,
+      sent,
+      waitOrderOf: (watcher) => this.#waitOrderOf(watcher),
+    };
   }
 
   get hasWork(): boolean {
-    if (this.#isPortionDue) return true;
+    if (this.#isPortionDue() || (this.#deferred.size > 0 && !this.#dependencies.budget.isPressed)) return true;
     // Waiting watchers may be unable to start before a running pass ends. Its prefetch wakes the apply loop.
     if (this.#passes.length === 0) return this.#pending.first !== none;
-    return this.#passes.some(({ catchUp }) => !catchUp.waitsForDisk);
+    return this.#passes.some(({ catchUp }) => !catchUp.isWaiting);
   }
   /** Number of events buffered and not yet sent. */
   get pendingEvents(): number {
@@ -89,7 +120,11 @@ export class CatchUps {
    * watchers had all earlier events, so a later compaction must not cancel any of them.
    */
   startGroup(group: RangeIndex, revision: number, wasSynced: boolean): void {
-    this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, revision, wasSynced), near: false });
+    this.#passes.push({
+      catchUp: new CatchUp(this.#dependencies, group, { main: revision, sub: 0 }, wasSynced),
+      near: false,
+      isLive: wasSynced,
+    });
   }
 
   /**
@@ -100,33 +135,55 @@ export class CatchUps {
     return this.#passes.reduce((first, { catchUp }) => Math.min(first, catchUp.firstKept), Infinity);
   }
 
+  /** Calls `visitor` for each watcher of a key that is in a running pass. */
+  match(bytes: Uint8Array, keyStart: number, keyEnd: number, visitor: MatchVisitor): void {
+    for (const { catchUp } of this.#passes) catchUp.index.match(bytes, keyStart, keyEnd, visitor);
+  }
+
   restored(): void {
     for (const { catchUp } of this.#passes) catchUp.restored();
   }
 
+  beginTurn(): void {
+    this.#turnStartMs = this.#passes.length > 0 ? this.#turn.clock.now() : Infinity;
+  }
+
   /**
    * Runs one time slice of the catch-up pass for watchers that lag little ("near"), and one of the next pass,
-   * round-robin, for those that lag more ("far").
+   * round-robin, for those that lag more ("far"). Watchers that follow the current writes have to outrun them, so their
+   * passes continue for as long as the rest of the turn has taken.
    */
   work(): void {
-    if (this.#isPortionDue) this.#releaseNextPortions();
+    const untilMs = this.#turnStartMs === Infinity ? -Infinity : 2 * this.#turn.clock.now() - this.#turnStartMs;
+    if (this.#deferred.size > 0 && !this.#dependencies.budget.poll()) {
+      for (const stream of this.#deferred) this.release(stream, 0);
+      this.#deferred.clear();
+    }
+    if (this.#isPortionDue()) this.#releaseNextPortions();
     if (this.#pending.first !== none) this.#startPasses();
     const near = this.#passes.find((pass) => pass.near);
-    if (near !== undefined) this.#step(near);
+    if (near !== undefined) this.#step(near, untilMs);
     const far = this.#passes.find((pass) => !pass.near);
     if (far === undefined) return;
-    this.#step(far);
+    this.#step(far, untilMs);
     const at = this.#passes.indexOf(far);
     if (at !== -1) this.#passes.push(...this.#passes.splice(at, 1));
   }
 
   /** Whether the watchers that were released last have caught up, or are in far passes, which can take long. */
-  get #isPortionDue(): boolean {
+  #isPortionDue(): boolean {
     return this.#nextPortions.size > 0 && this.#pending.first === none && !this.#passes.some((pass) => pass.near);
   }
 
   #releasePortion(stream: WatchStream, size: number): void {
-    const { held } = stream;
+    const { held, fragmented } = stream;
+    if (fragmented !== none) {
+      // The other watchers are released after its last fragment.
+      this.#nextPortions.delete(stream);
+      if (this.#watchers.state(fragmented) !== WatcherState.Held) return;
+      this.#watchers.unlink(held, fragmented);
+      return this.#queue(fragmented);
+    }
     for (let left = size; left > 0 && held.first !== none; left--) {
       const watcher = held.first;
       this.#watchers.unlink(held, watcher);
@@ -183,7 +240,7 @@ export class CatchUps {
     const watchers = this.#watchers;
     const { currentRevision } = this.#dependencies.store;
     const group = this.#dependencies.indices.open();
-    let from = Infinity;
+    const from = { main: Infinity, sub: 0 };
     for (let watcher = this.#pending.first, next: Watcher = none; watcher !== none; watcher = next) {
       next = watchers.next(watcher);
       const minRevision = watchers.minRevision(watcher);
@@ -191,17 +248,24 @@ export class CatchUps {
       watchers.unlink(this.#pending, watcher);
       watchers.setState(watcher, WatcherState.Indexed);
       group.add(watcher);
-      from = Math.min(from, minRevision);
+      if (minRevision > from.main) continue;
+      from.sub = Math.min(minRevision < from.main ? Infinity : from.sub, watchers.firstSub(watcher));
+      from.main = minRevision;
     }
     if (group.size === 0) return this.#dependencies.indices.close(group);
-    this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, from), near });
+    this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, from), near, isLive: near });
   }
 
-  #step(pass: Pass): void {
-    if (!pass.catchUp.step(sendBytesMax)) return;
+  #step(pass: Pass, untilMs: number): void {
+    const { catchUp, isLive } = pass;
+    const { clock, flushIfLarge } = this.#turn;
+    while (!catchUp.step(sendBytesMax)) {
+      flushIfLarge();
+      if (!isLive || catchUp.isWaiting || clock.now() >= untilMs) return;
+    }
     this.#passes.splice(this.#passes.indexOf(pass), 1);
-    pass.catchUp.end();
-    this.#dependencies.joined(pass.catchUp.index);
+    catchUp.end();
+    this.#dependencies.joined(catchUp.index);
     this.#releaseNextPortions();
   }
 }

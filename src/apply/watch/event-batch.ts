@@ -1,15 +1,16 @@
 /**
  * Buffers events for many watchers. Each event is encoded once, and its recipients hold references to it.
  *
- * Events are stored back to back in blocks, encoded as the `events` field of a WatchResponse. An event that a watcher
- * wants with its previous value is stored a second time in that form. Each watcher's events form a list of deliveries,
- * linked through columns. A revision can have a million events, so nothing here is copied as it grows.
+ * Events are stored back to back in blocks, encoded as the `events` field of a WatchResponse. A previous value is only
+ * a reference, whose size the key index knows, and is read when a response is written. Each watcher's events form a list
+ * of deliveries, each a run of consecutive events. A revision can have a million events, so nothing here is copied as
+ * it grows.
  *
  * Invariant: a watcher has deliveries in at most one batch.
  */
 import { sizeVarint, writeVarint } from "../../proto/index.js";
-import { emptyRecordView } from "../../storage/backend/index.js";
-import { KeyValueReader, RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
+import { emptyRecordView, type RecordFetcher } from "../../storage/backend/index.js";
+import { KeyValueReader, type MvccStore } from "../../storage/mvcc/index.js";
 import { copyBytes } from "../requests/response.js";
 import { Column } from "./column.js";
 import type { MatchVisitor, RangeIndex } from "./range-index.js";
@@ -20,19 +21,25 @@ import { none, type Watcher } from "./watcher.js";
 const eventsTag = 0x5a;
 const typeTag = 0x08;
 const kvTag = 0x12;
-const prevKvTag = 0x1a;
+export const previousTag = 0x1a;
 const modRevisionTag = 0x18;
 const typeDelete = 1;
-/** Kinds of event: a put on a key that may have existed, a delete, or a put that is known to have created its key. */
-const Kind = { put: 0, delete: 1, create: 2 } as const;
 const blockBytesMin = 1 << 14;
 const blockBytes = 1 << 20;
 /** Number of memory blocks that `clear` retains by default, for reuse by later events. */
 const usualBlocksKept = 4;
 /** Maximum bytes of tags and lengths around an event's parts. */
 const overheadMax = 64;
-/** Marks an event whose form with the previous value has not been encoded yet. */
-const notEncoded = -1;
+/** Values that replace the revision of an event's previous value: not looked up, none, and none as the key is new. */
+const Previous = { Unknown: -2, None: -1, Created: 0 } as const;
+/** Maximum growth of an event's length field when the previous value is added. */
+const lengthGrowthMax = 4;
+
+/** The number and maximum size of some events. */
+export interface EventsSize {
+  readonly events: number;
+  readonly bytes: number;
+}
 
 /** Range counter. etcd reads an event's previous value for each watcher that wants it, and counts a range each time. */
 export interface PreviousReads {
@@ -63,38 +70,41 @@ export class EventBatch {
   #sourceEnd = 0;
   #isDelete = false;
   #revision = 0;
+  #sub = 0;
   #isAdded = false;
-  #lastBytes = 0;
-  // One value per event: the memory block and offsets of its encoding without `prev_kv`, and of its encoding with it.
+  #deliveries = 0;
+  // One value per event: the memory block and offsets of its encoding, its revision, and its previous value.
   readonly #inBlock = new Column();
   readonly #starts = new Column();
   readonly #ends = new Column();
-  readonly #kvStarts = new Column();
-  readonly #prevInBlock = new Column();
-  readonly #prevStarts = new Column();
-  readonly #prevEnds = new Column();
   readonly #revisions = new Column();
-  readonly #kinds = new Column();
-  // One value per delivery (one event queued for one watcher): its event, and the same watcher's next delivery.
-  readonly #deliveryEvents = new Column();
+  readonly #subs = new Column();
+  readonly #previousMains = new Column();
+  readonly #previousSubs = new Column();
+  readonly #previousBytes = new Column();
+  // One value per delivery: its first event, the event after its last, and the same watcher's next delivery.
+  readonly #deliveryStarts = new Column();
+  readonly #deliveryEnds = new Column();
   readonly #deliveryNext = new Column();
   readonly #columns = [
     this.#inBlock,
     this.#starts,
     this.#ends,
-    this.#kvStarts,
-    this.#prevInBlock,
-    this.#prevStarts,
-    this.#prevEnds,
     this.#revisions,
-    this.#kinds,
-    this.#deliveryEvents,
+    this.#subs,
+    this.#previousMains,
+    this.#previousSubs,
+    this.#previousBytes,
+    this.#deliveryStarts,
+    this.#deliveryEnds,
     this.#deliveryNext,
   ];
+  readonly #watchers: WatcherTable;
   readonly pending: PendingDeliveries;
 
   constructor(store: MvccStore, watchers: WatcherTable, reads: PreviousReads) {
     this.#store = store;
+    this.#watchers = watchers;
     this.pending = new PendingDeliveries(watchers);
     this.#reads = reads;
   }
@@ -103,8 +113,9 @@ export class EventBatch {
   get length(): number {
     return this.#length;
   }
+  /** Number of events, counted once for each watcher that gets them. */
   get deliveries(): number {
-    return this.#deliveryEvents.length;
+    return this.#deliveries;
   }
 
   /**
@@ -113,7 +124,7 @@ export class EventBatch {
    */
   clear(blocksKept = usualBlocksKept): void {
     this.#eventsCleared += this.#starts.length;
-    this.#length = this.#filled = this.#blockAt = 0;
+    this.#length = this.#filled = this.#blockAt = this.#deliveries = 0;
     if (this.#blocks.length > blocksKept) this.#blocks.length = blocksKept;
     if (this.#blocks.some((block) => block.length > blockBytes))
       this.#blocks.splice(0, blocksKept, newBlock(blockBytesMin));
@@ -134,12 +145,14 @@ export class EventBatch {
     end: number,
     isDelete: boolean,
     revision: number,
+    sub: number,
   ): void {
     this.#source = source;
     this.#sourceStart = start;
     this.#sourceEnd = end;
     this.#isDelete = isDelete;
     this.#revision = revision;
+    this.#sub = sub;
     this.#isAdded = false;
     const kv = this.#kv;
     kv.read(source, start, end);
@@ -166,119 +179,115 @@ export class EventBatch {
     }
     bytes[at++] = kvTag;
     at = writeVarint(kvLength, bytes, at);
-    this.#kvStarts.push(at);
     at = copyBytes(source, start, end, bytes, at);
     if (isDelete) {
       bytes[at++] = modRevisionTag;
       at = writeVarint(revision, bytes, at);
     }
     this.#ends.push(at);
-    this.#prevInBlock.push(this.#blockAt);
-    this.#prevStarts.push(notEncoded);
-    this.#prevEnds.push(notEncoded);
     this.#revisions.push(revision);
-    this.#kinds.push(isDelete ? Kind.delete : Kind.put);
-    this.#lastBytes = at - this.#filled;
-    this.#length += this.#lastBytes;
+    this.#subs.push(this.#sub);
+    this.#previousMains.push(Previous.Unknown);
+    this.#previousSubs.push(0);
+    this.#previousBytes.push(0);
+    this.#length += at - this.#filled;
     this.#filled = at;
+  }
+
+  /** Looks up the previous value of the record last passed to `offer`, which is this event. */
+  #findPrevious(event: number): void {
+    const [store, kv, before] = [this.#store, this.#kv, this.#revision - 1];
+    const isNew = !this.#isDelete && kv.createRevision === kv.modRevision;
+    // A compacted revision cannot be read, so the event is sent without a previous value.
+    const isFound =
+      !isNew && before >= store.compactRevision && store.findKey(kv.bytes, kv.keyStart, kv.keyEnd, before);
+    this.#previousMains.set(event, isFound ? store.foundModRevision : isNew ? Previous.Created : Previous.None);
+    if (!isFound) return;
+    this.#previousSubs.set(event, store.foundModSub);
+    this.#previousBytes.set(event, store.foundBytesMax(kv.keyEnd - kv.keyStart) + lengthGrowthMax);
   }
 
   /** Queues the event for the key-value record last passed to `offer`, to be sent to the watcher. */
   deliver(watcher: Watcher): void {
     if (!this.#isAdded) this.#appendEvent();
     const { pending } = this;
-    const slot = pending.slotOf(watcher);
-    const delivery = this.#deliveryEvents.length;
-    this.#deliveryEvents.push(this.#starts.length - 1);
-    this.#deliveryNext.push(none);
-    const last = pending.lastDelivery(slot);
-    if (last !== none) this.#deliveryNext.set(last, delivery);
-    pending.addDelivery(slot, delivery, this.#revision, this.#lastBytes);
+    const [slot, event, prevKv] = [pending.slotOf(watcher), this.#starts.length - 1, this.#watchers.prevKv(watcher)];
+    if (prevKv && this.#previousMains.get(event) === Previous.Unknown) this.#findPrevious(event);
+    let delivery = pending.lastDelivery(slot);
+    if (delivery === none || this.#deliveryEnds.get(delivery) !== event) {
+      if (delivery !== none) this.#deliveryNext.set(delivery, this.#deliveryNext.length);
+      delivery = this.#deliveryNext.length;
+      this.#deliveryStarts.push(event);
+      this.#deliveryEnds.push(event + 1);
+      this.#deliveryNext.push(none);
+    } else this.#deliveryEnds.set(delivery, event + 1);
+    this.#deliveries++;
+    pending.addDelivery(slot, delivery, this.#revision, this.sizeOf(event, prevKv));
   }
 
-  /**
-   * A delivery is one event queued for one watcher. Returns the same watcher's next delivery, or −1 if there is none.
-   */
+  // The following are for `EventCursor`.
+
+  deliveryStart(delivery: number): number {
+    return this.#deliveryStarts.get(delivery);
+  }
+  deliveryEnd(delivery: number): number {
+    return this.#deliveryEnds.get(delivery);
+  }
+  /** Returns the same watcher's next delivery, or −1 if there is none. */
   nextDelivery(delivery: number): number {
     return this.#deliveryNext.get(delivery);
   }
-
-  /**
-   * Returns the encoded size of a queued event (`delivery`), with or without `prev_kv`. Encodes the form with `prev_kv`
-   * on first use.
-   */
-  sizeOf(delivery: number, prevKv: boolean): number {
-    const event = this.#deliveryEvents.get(delivery);
-    if (!prevKv) return this.#ends.get(event) - this.#starts.get(event);
-    if (this.#prevStarts.get(event) === notEncoded) this.#addPrevious(event);
-    return this.#prevEnds.get(event) - this.#prevStarts.get(event);
+  revisionOf(event: number): number {
+    return this.#revisions.get(event);
+  }
+  subOf(event: number): number {
+    return this.#subs.get(event);
+  }
+  /** Returns a number that identifies an event of this batch. It is not used again, even after `clear`. */
+  serialOf(event: number): number {
+    return this.#eventsCleared + event;
   }
 
-  /**
-   * Copies a queued event (`delivery`) to `target` and returns its end offset. `sizeOf` must have been called first.
-   */
-  write(delivery: number, prevKv: boolean, target: Uint8Array, at: number): number {
-    const event = this.#deliveryEvents.get(delivery);
-    if (!prevKv) return copyBytes(this.#blockOf(event), this.#starts.get(event), this.#ends.get(event), target, at);
-    this.countPreviousRead(delivery);
-    const block = this.#blocks[this.#prevInBlock.get(event)]!;
-    return copyBytes(block, this.#prevStarts.get(event), this.#prevEnds.get(event), target, at);
+  /** Returns the encoded size of an event. With its previous value, that is an upper bound. */
+  sizeOf(event: number, prevKv: boolean): number {
+    return this.#ends.get(event) - this.#starts.get(event) + (prevKv ? this.#previousBytes.get(event) : 0);
   }
 
-  /** Counts the range with which etcd would have read the previous value for this delivery. */
-  countPreviousRead(delivery: number): void {
-    if (this.#kinds.get(this.#deliveryEvents.get(delivery)) !== Kind.create) this.#reads.ranges++;
+  /** Copies an event to `target`, which must have room for `sizeOf` bytes. Returns its end offset. */
+  write(event: number, prevKv: boolean, target: Uint8Array, at: number): number {
+    const [block, start, end] = [this.#blockOf(event), this.#starts.get(event), this.#ends.get(event)];
+    if (!prevKv || !this.#readsPrevious(event)) return copyBytes(block, start, end, target, at);
+    const view = this.#view;
+    this.#store.readRevision(this.#previousMains.get(event), this.#previousSubs.get(event), view);
+    const [content, previousLength] = [contentStart(block, start), view.end - view.start];
+    target[at++] = eventsTag;
+    at = writeVarint(end - content + 1 + sizeVarint(previousLength) + previousLength, target, at);
+    at = copyBytes(block, content, end, target, at);
+    target[at++] = previousTag;
+    return copyBytes(view.bytes, view.start, view.end, target, writeVarint(previousLength, target, at));
   }
 
-  /** Returns the serial number of a delivery's event. It is not used again, even after `clear`. */
-  eventOf(delivery: number): number {
-    return this.#eventsCleared + this.#deliveryEvents.get(delivery);
+  /** Adds an event with its previous value to the fetcher's list. */
+  list(event: number, fetcher: RecordFetcher): void {
+    const [block, start, end] = [this.#blockOf(event), this.#starts.get(event), this.#ends.get(event)];
+    if (!this.#readsPrevious(event)) return fetcher.addFields(block, start, end);
+    fetcher.addPrefix(eventsTag, block, contentStart(block, start), end);
+    fetcher.addRecord(this.#previousMains.get(event), this.#previousSubs.get(event));
+  }
+
+  /** Counts the range with which etcd would have read the event's previous value. */
+  countPreviousRead(event: number): void {
+    if (this.#previousMains.get(event) !== Previous.Created) this.#reads.ranges++;
+  }
+
+  /** Counts the read, and returns whether there is a previous value, which has not been compacted since it was found. */
+  #readsPrevious(event: number): boolean {
+    this.countPreviousRead(event);
+    return this.#previousMains.get(event) > 0 && this.#revisions.get(event) > this.#store.compactRevision;
   }
 
   #blockOf(event: number): Buffer {
     return this.#blocks[this.#inBlock.get(event)]!;
-  }
-
-  #readKv(event: number): void {
-    this.#kv.read(this.#blockOf(event), this.#kvStarts.get(event), this.#ends.get(event));
-  }
-
-  /** Encodes the event again with its key's previous value. Reuses the plain form if there is no previous value. */
-  #addPrevious(event: number): void {
-    const start = this.#starts.get(event);
-    const end = this.#ends.get(event);
-    this.#prevStarts.set(event, start);
-    this.#prevEnds.set(event, end);
-    const before = this.#revisions.get(event) - 1;
-    this.#readKv(event);
-    const kv = this.#kv;
-    if (this.#kinds.get(event) !== Kind.delete && kv.createRevision === kv.modRevision) {
-      this.#kinds.set(event, Kind.create);
-      return;
-    }
-    const view = this.#view;
-    const source = this.#blockOf(event);
-    // A compacted revision cannot be read, so the event is sent without a previous value.
-    if (this.#store.checkRevision(before) !== RevisionStatus.Ok) return;
-    if (!this.#store.readKey(source, kv.keyStart, kv.keyEnd, before, view)) return;
-    const content = contentStart(source, start);
-    const prevLength = view.end - view.start;
-    const length = end - content + 1 + sizeVarint(prevLength) + prevLength;
-    this.#reserve(length + overheadMax);
-    const bytes = this.#block;
-    let at = this.#filled;
-    this.#prevInBlock.set(event, this.#blockAt);
-    this.#prevStarts.set(event, at);
-    bytes[at++] = eventsTag;
-    at = writeVarint(length, bytes, at);
-    // Look the block up again, because `#reserve` may have reallocated the first block.
-    at = copyBytes(this.#blockOf(event), content, end, bytes, at);
-    bytes[at++] = prevKvTag;
-    at = writeVarint(prevLength, bytes, at);
-    at = copyBytes(view.bytes, view.start, view.end, bytes, at);
-    this.#prevEnds.set(event, at);
-    this.#length += at - this.#filled;
-    this.#filled = at;
   }
 
   /** Reserves `count` contiguous bytes. Only the first block is ever copied, while it grows to the normal size. */
@@ -296,6 +305,69 @@ export class EventBatch {
     const next = this.#blocks[this.#blockAt];
     this.#block = next !== undefined && next.length >= count ? next : newBlock(Math.max(blockBytes, count));
     this.#blocks[this.#blockAt] = this.#block;
+  }
+}
+
+/** A position in the events of one watcher. */
+export class EventCursor {
+  batch!: EventBatch;
+  prevKv = false;
+  /** The current event, or −1 after the last. */
+  event = none;
+  #delivery = none;
+
+  /** Moves to the first event of a delivery. */
+  reset(batch: EventBatch, delivery: number, prevKv: boolean): this {
+    this.batch = batch;
+    this.prevKv = prevKv;
+    this.#enter(delivery);
+    return this;
+  }
+
+  copy(): EventCursor {
+    const copy = new EventCursor().reset(this.batch, this.#delivery, this.prevKv);
+    copy.event = this.event;
+    return copy;
+  }
+
+  next(): void {
+    if (++this.event === this.batch.deliveryEnd(this.#delivery)) this.#enter(this.batch.nextDelivery(this.#delivery));
+  }
+
+  /**
+   * Moves past at most `eventsMax` events below `revisionEnd` that take at most `bytesMax`, but past at least one.
+   * Returns their number and size, and the revision of the last.
+   */
+  skip(eventsMax: number, bytesMax: number, revisionEnd = Infinity): EventsSize & { readonly lastRevision: number } {
+    let [events, bytes, lastRevision] = [0, 0, 0];
+    for (; events < eventsMax && this.event !== none; events++, this.next()) {
+      const [size, revision] = [this.batch.sizeOf(this.event, this.prevKv), this.batch.revisionOf(this.event)];
+      if (events > 0 && (bytes + size > bytesMax || revision >= revisionEnd)) break;
+      bytes += size;
+      lastRevision = revision;
+    }
+    return { events, bytes, lastRevision };
+  }
+
+  /** Like `skip`, but stays in place. */
+  measure(eventsMax: number, bytesMax: number): EventsSize {
+    return this.copy().skip(eventsMax, bytesMax);
+  }
+
+  /** Writes the next events, and returns their end offset. */
+  write(events: number, target: Uint8Array, at: number): number {
+    for (let left = events; left > 0; left--, this.next()) at = this.batch.write(this.event, this.prevKv, target, at);
+    return at;
+  }
+
+  /** Adds the next events to the fetcher's list. */
+  list(events: number, fetcher: RecordFetcher): void {
+    for (let left = events; left > 0; left--, this.next()) this.batch.list(this.event, fetcher);
+  }
+
+  #enter(delivery: number): void {
+    this.#delivery = delivery;
+    this.event = delivery === none ? none : this.batch.deliveryStart(delivery);
   }
 }
 

@@ -2,6 +2,7 @@
  * Test harness that runs watches on an in-memory store without a thread. Requests go in as call records, and responses
  * come out decoded. Each stream's client reads immediately, or only on demand if it is `slow`.
  */
+import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { AuthStore } from "../../state/auth/index.js";
 import { SeededPrng, silentLogger } from "../../platform/base/index.js";
@@ -18,6 +19,7 @@ import {
 } from "../../proto/index.js";
 import { MemoryBackend, type Backend, summarizeRecords } from "../../storage/backend/index.js";
 import { MvccStore, RevisionStatus, type Compaction } from "../../storage/mvcc/index.js";
+import { ResponseBudget } from "../read/response-budget.js";
 import { Authorizer } from "../requests/authorizer.js";
 import { HeaderWriter } from "../requests/response.js";
 import type { LongLimits } from "./long-response.js";
@@ -64,8 +66,12 @@ interface WatchHarnessOptions {
   readonly fragmentBytesMax?: number;
   readonly progressIntervalMs?: number;
   readonly longLimits?: LongLimits;
-  /** By default, streams are limited as if other clients had used up the memory for bursts. */
+  readonly responseBytesMax?: number;
+  readonly pendingReplyBytes?: () => number;
+  /** By default, streams are limited as if other clients had used up the memory for bursts, and so are turns. */
   readonly allowsBursts?: boolean;
+  /** Makes work take time. By default, the clock does not advance. */
+  readonly msPerClockRead?: number;
   readonly majorPageFaults?: () => number;
   /** A backend that an earlier harness has written to. Defaults to an empty in-memory backend. */
   readonly backend?: Backend;
@@ -74,7 +80,12 @@ interface WatchHarnessOptions {
 export class WatchHarness {
   readonly store: MvccStore;
   readonly backend: Backend;
+  readonly auth: AuthStore;
+  readonly authorizer: Authorizer;
+  /** The caller number of the next requests. */
+  caller = 0;
   readonly watches: Watches;
+  readonly budget: ResponseBudget;
   readonly clients = new Map<number, Client>();
   readonly registry = new Registry();
   readonly counts = { ranges: 0 };
@@ -89,6 +100,7 @@ export class WatchHarness {
   batchBytes = 0;
   #entry: number;
   #isEntryOpen = false;
+  #isInRun = false;
   readonly #records = new CallBatchReader();
 
   static async open(options: WatchHarnessOptions = {}): Promise<WatchHarness> {
@@ -101,21 +113,29 @@ export class WatchHarness {
     this.store = store;
     this.backend = backend;
     this.#entry = backend.consistentIndex;
+    this.auth = new AuthStore(backend, silentLogger);
+    this.authorizer = new Authorizer(this.auth, new LeaseTable(backend, 1, 1));
+    const after = (ms: number, run: () => void): void => void this.timers.push({ at: this.now + ms, run });
+    this.budget = new ResponseBudget({ ...options, after, wake: () => {} });
     this.watches = new Watches({
       store,
       backend,
-      authorizer: new Authorizer(new AuthStore(backend, silentLogger), new LeaseTable(backend, 1, 1)),
+      auth: this.auth,
+      authorizer: this.authorizer,
       header: new HeaderWriter(1n, 2n),
+      budget: this.budget,
+      fatal: (error) => assert.fail(String(error)),
       send: (bytes, length) => this.#receive(bytes, length),
       wake: () => void this.wakes++,
-      clock: { now: () => this.now },
+      clock: { now: () => (this.now += options.msPerClockRead ?? 0) },
       prng: new SeededPrng(3),
       registry: this.registry,
       counts: this.counts,
       fragmentBytesMax: options.fragmentBytesMax ?? 2 << 20,
       progressIntervalMs: options.progressIntervalMs ?? 600_000,
-      after: (ms, run) => void this.timers.push({ at: this.now + ms, run }),
+      after,
       longLimits: options.longLimits,
+      turnBytesMax: options.allowsBursts === true ? undefined : 512 << 10,
       burstBytesMax: options.allowsBursts === true ? undefined : 0,
       majorPageFaults: options.majorPageFaults,
     });
@@ -138,7 +158,15 @@ export class WatchHarness {
     const revision = this.store.end();
     this.backend.endEntry(++this.#entry, 1);
     this.#isEntryOpen = false;
+    if (!this.#isInRun) this.watches.entriesApplied();
     return revision;
+  }
+  /** Runs `writes` like the entries of one message. */
+  run(writes: () => void): void {
+    this.#isInRun = true;
+    writes();
+    this.#isInRun = false;
+    this.watches.entriesApplied();
   }
   putOne(key: string, value: string): void {
     const bytes = bytesOf(key + value);
@@ -269,6 +297,7 @@ export class WatchHarness {
     record.set(message, callHeaderBytes);
     this.#records.reset(record, record.length);
     this.#records.next();
+    this.#records.caller = this.caller;
     this.watches.handleRecord(this.#records);
   }
 

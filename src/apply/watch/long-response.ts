@@ -1,7 +1,7 @@
 /**
- * Builds a response with very many events in slices; a revision can have a million. First it measures the response,
- * which encodes the events that are wanted with their previous values. Then it passes the response to the edge in
- * parts. The client sees an ordinary message, or ordinary fragments.
+ * Builds one large watch response or fragment in time slices, and passes it to the edge in parts. The client sees an
+ * ordinary message. Its size is known beforehand and is reserved in the response budget, and its previous values go
+ * through the fetch port.
  *
  *   begin → step until true
  *
@@ -9,12 +9,14 @@
  * Nothing else modifies the batch during that time.
  */
 import { fail } from "../../platform/base/index.js";
-import type { EventBatch } from "./event-batch.js";
-import type { WatchResponses } from "./watch-responses.js";
+import type { FetchedRecords, RecordFetcher } from "../../storage/backend/index.js";
+import type { ResponseBudget } from "../read/response-budget.js";
+import type { Sliced } from "../requests/slice.js";
+import { previousTag, type EventBatch } from "./event-batch.js";
+import type { LongMessage, WatchResponses } from "./watch-responses.js";
 import type { WatchStream } from "./watch-stream.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
-import { responseBytesMax } from "../requests/errors.js";
 
 export interface LongLimits {
   /** A watch response with more events or bytes than these is built over several time slices. */
@@ -25,13 +27,8 @@ export interface LongLimits {
    * from the store.
    */
   readonly shortPrevious: number;
-  /**
-   * Limits per time slice: events whose size is computed (`counted`), the same with `prev_kv` (`previous`), events
-   * written, and bytes written.
-   */
-  readonly counted: number;
-  readonly previous: number;
-  readonly written: number;
+  /** Maximum number and size of the events in one part. */
+  readonly events: number;
   readonly bytes: number;
 }
 
@@ -40,47 +37,32 @@ export const defaultLongLimits: LongLimits = {
   shortEvents: 8192,
   shortBytes: 1 << 20,
   shortPrevious: 256,
-  counted: 16_384,
-  previous: 256,
-  written: 8192,
+  events: 4096,
   bytes: 512 << 10,
 };
 
-export class LongResponse {
-  readonly #watchers: WatcherTable;
-  readonly #responses: WatchResponses;
-  readonly #limits: LongLimits;
-  readonly #tooLong: (stream: WatchStream, size: number) => void;
-  #watcher: Watcher = none;
-  #prevKv = false;
-  #batch: EventBatch | null = null;
-  #revision = 0;
-  #events = 0;
-  /** True if the response is split into fragments. */
-  #isFragmented = false;
-  // State of the current response or fragment. `#size` includes the watcher's queued events from `#from` up to, but
-  // excluding, `#to`.
-  #from = -1;
-  #to = -1;
-  #count = 0;
-  #size = 0;
-  #isCounted = false;
-  /** The watcher's next queued event to write, as a delivery index in the event batch. */
-  #next = -1;
-  /** True if the watcher was removed before the response was complete. */
-  #isDropped = false;
+interface LongResponseDependencies {
+  readonly watchers: WatcherTable;
+  readonly responses: WatchResponses;
+  readonly budget: ResponseBudget;
+  readonly fetcher: RecordFetcher;
+  readonly limits: LongLimits;
+  /** Schedules an iteration of the apply loop. */
+  readonly wake: () => void;
+}
 
-  /** `tooLong` is called when a response exceeds gRPC's limit and will not be sent. */
-  constructor(
-    watchers: WatcherTable,
-    responses: WatchResponses,
-    limits: LongLimits,
-    tooLong: (stream: WatchStream, size: number) => void,
-  ) {
-    this.#watchers = watchers;
-    this.#responses = responses;
-    this.#limits = limits;
-    this.#tooLong = tooLong;
+export class LongResponse {
+  readonly #dependencies: LongResponseDependencies;
+  /** Null if nothing is being built, or the message has been dropped. */
+  #message: LongMessage | null = null;
+  /** Null if nothing is being built. */
+  #steps: Sliced<void> | null = null;
+  #reservedBytes = 0;
+  #isFetching = false;
+  #fetched: FetchedRecords | null = null;
+
+  constructor(dependencies: LongResponseDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /**
@@ -88,128 +70,97 @@ export class LongResponse {
    * be built over several time slices.
    */
   isNeededFor(slot: number, { pending }: EventBatch): boolean {
-    const { shortEvents, shortBytes, shortPrevious } = this.#limits;
+    const { shortEvents, shortBytes, shortPrevious } = this.#dependencies.limits;
     if (pending.bytes(slot) > shortBytes) return true;
     const events = pending.events(slot);
-    return events > shortEvents || (events > shortPrevious && this.#watchers.prevKv(pending.watcher(slot)));
+    return (
+      events > shortEvents || (events > shortPrevious && this.#dependencies.watchers.prevKv(pending.watcher(slot)))
+    );
   }
 
   /** Whether no response is being built. */
   get isIdle(): boolean {
-    return this.#batch === null;
+    return this.#steps === null;
   }
 
-  /** Starts a response with one watcher's pending events, which are held in `slot` of the batch, and frees the slot. */
-  begin(slot: number, batch: EventBatch, revision: number): void {
-    if (this.#batch !== null)
-      fail("watch: started a long response while another is in progress", { revision, inFlight: this.#revision });
-    const { pending } = batch;
-    this.#watcher = pending.watcher(slot);
-    this.#prevKv = this.#watchers.prevKv(this.#watcher);
-    this.#batch = batch;
-    this.#revision = revision;
-    this.#events = pending.events(slot);
-    this.#isFragmented = this.#isDropped = false;
-    this.#open(pending.firstDelivery(slot));
-    pending.release(slot);
+  /** Whether the response in progress has been dropped. Its watcher's handle may have been reused. */
+  get isDropped(): boolean {
+    return this.#message === null;
+  }
+
+  /** Whether `step` can do nothing until a fetch has completed, or another response has released its memory. */
+  get isWaiting(): boolean {
+    const message = this.#message;
+    if (message === null) return false;
+    return this.#isFetching || (this.#reservedBytes === 0 && !this.#dependencies.budget.hasRoomFor(message.bytes));
+  }
+
+  begin(message: LongMessage): void {
+    if (!this.isIdle) fail("watch: started a long response while another is in progress", { at: message.revision });
+    this.#message = message;
+    this.#steps = this.#build(message);
   }
 
   /** Builds the response for one time slice. Returns true when the whole response has been written or was dropped. */
   step(): boolean {
-    if (!this.#isDropped && !this.#advance()) return false;
-    this.#batch = null;
-    this.#watcher = none;
+    if (this.isWaiting || (this.#message !== null && this.#steps!.next().done !== true)) return false;
+    this.#release();
+    this.#steps = null;
     return true;
   }
 
   /** Drops the response if it is for this watcher. Called when the watcher is canceled. */
   drop(watcher: Watcher): void {
-    if (watcher !== this.#watcher) return;
-    this.#isDropped = true;
-    this.#watcher = none;
-    if (this.#next !== this.#from) this.#responses.dropParts(this.#watchers.stream(watcher));
+    if (watcher !== this.#message?.watcher) return;
+    const { responses, watchers } = this.#dependencies;
+    if (this.#reservedBytes > 0) responses.dropParts(watchers.stream(watcher));
+    this.#release();
   }
 
   /** Drops the response if it is for this stream. */
   dropStream(stream: WatchStream): void {
-    if (this.#watcher !== none && this.#watchers.stream(this.#watcher) === stream) this.drop(this.#watcher);
+    const watcher = this.#message?.watcher ?? none;
+    if (watcher !== none && this.#dependencies.watchers.stream(watcher) === stream) this.drop(watcher);
   }
 
-  #advance(): boolean {
-    if (!this.#isCounted) {
-      this.#countSlice();
-      return false;
-    }
-    if (this.#size > responseBytesMax) {
-      this.#tooLong(this.#watchers.stream(this.#watcher), this.#size);
-      return true;
-    }
-    this.#writeSlice();
-    if (this.#next !== this.#to) return false;
-    if (this.#to !== -1) {
-      this.#open(this.#to);
-      return false;
-    }
-    this.#responses.countSent(this.#watcher, this.#events);
-    return true;
+  #release(): void {
+    this.#dependencies.budget.release(this.#reservedBytes);
+    this.#fetched?.release();
+    this.#message = this.#fetched = null;
+    this.#reservedBytes = 0;
+    this.#isFetching = false;
   }
 
-  #open(first: number): void {
-    this.#from = this.#to = this.#next = first;
-    this.#count = 0;
-    this.#size = this.#responses.headBytes(this.#watcher, this.#revision, this.#isFragmented);
-    this.#isCounted = false;
+  *#build(message: LongMessage): Sliced<void> {
+    const { budget, limits, responses, watchers } = this.#dependencies;
+    const { watcher, cursor } = message;
+    budget.reserve((this.#reservedBytes = message.bytes));
+    let size = responses.beginParts(message);
+    for (let left = message.events; left > 0;) {
+      const part = cursor.measure(Math.min(left, limits.events), limits.bytes);
+      left -= part.events;
+      if (watchers.prevKv(watcher)) {
+        this.#fetch(message, part.events);
+        yield;
+        size += responses.sendFetched(watcher, this.#fetched!);
+        this.#fetched = null;
+      } else {
+        size += responses.sendPart(watcher, cursor, part);
+        if (left > 0) yield;
+      }
+    }
+    responses.endParts(message, size);
   }
 
-  #countSlice(): void {
-    const batch = this.#batch!;
-    const prevKv = this.#prevKv;
-    const { fragmentBytesMax } = this.#responses;
-    for (let left = prevKv && !this.#isFragmented ? this.#limits.previous : this.#limits.counted; left > 0; left--) {
-      if (this.#to === -1) return this.#counted();
-      const length = batch.sizeOf(this.#to, prevKv);
-      if (this.#isFragmented && this.#count > 0 && this.#size + length >= fragmentBytesMax) return this.#counted();
-      this.#size += length;
-      this.#count++;
-      this.#to = batch.nextDelivery(this.#to);
-    }
-  }
-
-  /** Called when the size of the whole response, or of one fragment, has been computed. */
-  #counted(): void {
-    const { fragmentBytesMax } = this.#responses;
-    const isTooLong = this.#watchers.fragment(this.#watcher) && this.#count > 1 && this.#size >= fragmentBytesMax;
-    this.#isCounted = this.#isFragmented || !isTooLong;
-    if (this.#isCounted) return;
-    this.#isFragmented = true;
-    this.#open(this.#from);
-  }
-
-  #writeSlice(): void {
-    const batch = this.#batch!;
-    const prevKv = this.#prevKv;
-    const first = this.#next;
-    let bytes = 0;
-    let end = first;
-    for (let left = this.#limits.written; left > 0 && end !== this.#to && bytes < this.#limits.bytes; left--) {
-      bytes += batch.sizeOf(end, prevKv);
-      end = batch.nextDelivery(end);
-    }
-    const part = {
-      watcher: this.#watcher,
-      revision: this.#revision,
-      fragment: this.#isFragmented && this.#to !== -1,
-      isFirst: first === this.#from,
-      isLast: end === this.#to,
-    };
-    const responses = this.#responses;
-    const head = part.isFirst ? responses.headBytes(part.watcher, part.revision, part.fragment) : 0;
-    let at = responses.beginPart(part, head + bytes);
-    const target = responses.partBytes;
-    for (let delivery = first; delivery !== end; delivery = batch.nextDelivery(delivery)) {
-      at = batch.write(delivery, prevKv, target, at);
-    }
-    responses.endPart(part, at, this.#size);
-    this.#next = end;
+  #fetch(message: LongMessage, events: number): void {
+    const { fetcher, wake } = this.#dependencies;
+    message.cursor.list(events, fetcher);
+    this.#isFetching = true;
+    fetcher.fetch(previousTag, (records) => {
+      if (this.#message !== message) return records.release();
+      this.#fetched = records;
+      this.#isFetching = false;
+      wake();
+    });
   }
 }

@@ -68,22 +68,22 @@ export class SendTimes {
   eventsSent(): void {
     const responses = this.#counts.responsesSent - this.#responsesBefore;
     if (responses === 0) return;
-    const seconds = this.#seconds;
+    const seconds = this.#seconds();
     this.#responses.observeTimes(seconds / responses, responses);
     this.#events.observeTimes(seconds / (this.#counts.eventsSent - this.#eventsBefore), responses);
   }
 
   /** Ends the measurement of a create request, whether accepted or rejected. */
   controlSent(): void {
-    this.#control.observe(this.#seconds);
+    this.#control.observe(this.#seconds());
   }
 
   /** Ends the measurement of sending a stream's periodic progress notifications. */
   progressSent(): void {
-    this.#progress.observe(this.#seconds);
+    this.#progress.observe(this.#seconds());
   }
 
-  get #seconds(): number {
+  #seconds(): number {
     return (this.#clock.now() - this.#startedAt) / 1000;
   }
 }

@@ -8,8 +8,8 @@ const noPut = 0;
 test("after a page fault, a catch-up waits until other threads have loaded the previous values", async () => {
   let faults = 0;
   const harness = await WatchHarness.open({ majorPageFaults: () => faults });
-  const fetches: { main: number; finish: (hasWaited: boolean) => void }[] = [];
-  harness.backend.prefetchRecord = (main, _sub, finish) => fetches.push({ main, finish }) > 0;
+  const fetches: { revisions: readonly number[]; finish: (hasWaited: boolean) => void }[] = [];
+  harness.backend.prefetchRecords = (revisions, finish) => fetches.push({ revisions, finish }) > 0;
   const [a, b] = [harness.put("a"), harness.put("b"), harness.put("other")];
   const startRevision = harness.put("a");
   harness.remove("b");
@@ -30,24 +30,23 @@ test("after a page fault, a catch-up waits until other threads have loaded the p
   assert.deepEqual([watch(false), fetches.length], [3, 0], "without previous values");
   harness.create(1, { key: "a", startRevision, prevKv: true, filters: [noPut] });
   assert.deepEqual([events(), fetches.length], [0, 0], "without matching events");
-  assert.deepEqual([watch(true), fetches.map(({ main }) => main)], [0, [a, b]]);
-  fetches[0]!.finish(true);
+  assert.deepEqual([watch(true), fetches.map(({ revisions }) => revisions)], [0, [[a, 0, b, 0]]]);
   assert.equal(watch(false), 0, "the apply loop is idle while another watcher waits for this pass");
   const { wakes } = harness;
-  fetches[1]!.finish(true);
+  fetches[0]!.finish(true);
   assert.ok(harness.wakes > wakes);
-  assert.deepEqual([events(), fetches.length], [6, 2]);
+  assert.deepEqual([events(), fetches.length], [6, 1]);
 });
 
 test("looks only a few records ahead if each matches many watchers", async () => {
   let faults = 0;
   const harness = await WatchHarness.open({ majorPageFaults: () => faults++ });
   let fetches = 0;
-  harness.backend.prefetchRecord = () => ++fetches > 0;
+  harness.backend.prefetchRecords = (revisions) => (fetches += revisions.length / 2) > 0;
   const startRevision = harness.put("a") + 1;
   for (let i = 0; i < 100; i++) harness.put("a");
   harness.open(1);
   for (let i = 0; i < 2000; i++) harness.create(1, { key: "a", startRevision, prevKv: true });
   harness.settle();
-  assert.equal(fetches, 5);
+  assert.equal(fetches, 16 * 5);
 });

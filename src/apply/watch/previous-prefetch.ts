@@ -1,6 +1,9 @@
 /**
- * Loads the previous values that the next time slice of a catch-up pass will send. The records of the history are read
+ * Loads the previous values that the next time slices of a catch-up pass will send. The records of the history are read
  * in order, with readahead, but their previous values are scattered, and each could cause a page fault.
+ *
+ * It stops once it has reached the current revision, because a pass that waited for each new write would never end.
+ * The previous values of later writes are loaded before those are applied.
  */
 import type { Backend, RecordVisitor, ScanLimits, ScanPosition } from "../../storage/backend/index.js";
 import { KeyValueReader, RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
@@ -22,52 +25,62 @@ export interface PreviousPrefetchDependencies {
   readonly wake: () => void;
 }
 
+/** Maximum number of time slices of history for which previous values are requested in advance. */
+const slicesAheadMax = 16;
+
+/** A time slice of history whose previous values have been requested. */
+interface RequestedSlice {
+  /** The position after its last record. */
+  readonly end: ScanPosition;
+  isLoaded: boolean;
+}
+
 export class PreviousPrefetch {
   readonly #dependencies: PreviousPrefetchDependencies;
   readonly #kv = new KeyValueReader();
-  /** The position of the first record whose previous value has not been requested. */
-  #requested: ScanPosition = { main: 0, sub: 0 };
-  #state: "idle" | "loading" | "loaded" = "idle";
+  /** Consecutive slices that the pass has yet to read. */
+  readonly #slices: RequestedSlice[] = [];
+  #hasReachedEnd = false;
 
   constructor(dependencies: PreviousPrefetchDependencies) {
     this.#dependencies = dependencies;
   }
 
+  /** Whether `prepare` can do nothing until the apply loop is woken. */
   get isLoading(): boolean {
-    return this.#state === "loading";
+    const slices = this.#slices;
+    return slices[0]?.isLoaded === false && (slices.length === slicesAheadMax || this.#hasReachedEnd);
   }
 
   /**
-   * Returns true if the records from `position` on may be read now for the watchers in `index`. Otherwise the apply loop is
-   * woken when they may.
+   * Returns true if the records from `position` on may be read now for the watchers in `index`. While they are loading,
+   * each call requests those of one more time slice.
    */
   prepare(index: RangeIndex, position: ScanPosition, limits: SliceLimits): boolean {
-    const { prefetcher, wake } = this.#dependencies;
-    if (this.#state === "loaded") this.#state = "idle";
-    else if (this.#state === "idle") {
+    const { prefetcher } = this.#dependencies;
+    const slices = this.#slices;
+    const isRead = ({ end }: RequestedSlice): boolean => (end.main - position.main || end.sub - position.sub) <= 0;
+    while (slices.length > 0 && isRead(slices[0]!)) slices.shift();
+    if (slices.length === 0) {
+      if (this.#hasReachedEnd) return true;
       prefetcher.detectPageFault();
       if (!prefetcher.shouldPrefetch) return true;
-      const isStarted = prefetcher.beginRecords(this.#previousRevisions(index, position, limits), () => {
-        this.#state = "loaded";
-        wake();
-      });
-      if (isStarted) this.#state = "loading";
     }
-    return !this.isLoading;
+    if (slices[0]?.isLoaded !== true && !this.isLoading) this.#request(index, slices.at(-1)?.end ?? position, limits);
+    return slices[0]!.isLoaded;
   }
 
-  /** Returns the main and sub revision of each previous value that is wanted and has not been requested before. */
-  #previousRevisions(index: RangeIndex, position: ScanPosition, limits: SliceLimits): number[] {
-    const { backend, store, watchers } = this.#dependencies;
-    const [kv, requested] = [this.#kv, this.#requested];
+  /** Starts to load the previous values that are wanted for one time slice of records. */
+  #request(index: RangeIndex, from: ScanPosition, limits: SliceLimits): void {
+    const { backend, prefetcher, store, wake, watchers } = this.#dependencies;
+    const kv = this.#kv;
     const revisions: number[] = [];
     let matches = 0;
     const visitor: RecordVisitor = {
       get hasEnough() {
         return matches >= limits.deliveries;
       },
-      visit(main, sub, isDelete, bytes, start, end) {
-        if (main < requested.main || (main === requested.main && sub < requested.sub)) return;
+      visit(main, _sub, isDelete, bytes, start, end) {
         kv.read(bytes, start, end);
         let isWanted = false;
         index.match(bytes, kv.keyStart, kv.keyEnd, {
@@ -82,8 +95,14 @@ export class PreviousPrefetch {
           revisions.push(store.foundModRevision, store.foundModSub);
       },
     };
-    this.#requested = { ...position };
-    backend.scanRecords(this.#requested, limits, visitor);
-    return revisions;
+    const slice: RequestedSlice = { end: { ...from }, isLoaded: false };
+    backend.scanRecords(slice.end, limits, visitor);
+    this.#hasReachedEnd = !backend.scanRecords({ ...slice.end }, { records: 1, bytes: 1 }, { visit: () => {} });
+    this.#slices.push(slice);
+    const loaded = (): void => {
+      slice.isLoaded = true;
+      wake();
+    };
+    if (!prefetcher.beginRecords(revisions, loaded)) slice.isLoaded = true;
   }
 }

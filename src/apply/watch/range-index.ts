@@ -8,7 +8,7 @@
  *
  * Invariants: a watcher is in at most one index. Nothing is added or removed while `match` runs.
  */
-import { fail, latin1Of, type Prng } from "../../platform/base/index.js";
+import { fail, type Prng } from "../../platform/base/index.js";
 import { Buckets } from "./buckets.js";
 import type { WatcherTable } from "./watcher-table.js";
 import { none, type Watcher } from "./watcher.js";
@@ -188,7 +188,7 @@ export class RangeIndex {
       while (watcher !== none && !table.startsAt(watcher, bytes, start, end)) watcher = table.byKey.next(watcher);
       for (; watcher !== none; watcher = table.next(watcher)) visitor.matched(watcher);
     }
-    if (this.#root !== null) this.#stab(this.#root, latin1Of(bytes, start, end), visitor);
+    this.#stab(this.#root, bytes, start, end, visitor);
   }
 
   /** Returns all watchers, in no particular order. */
@@ -246,13 +246,24 @@ export class RangeIndex {
     return null;
   }
 
-  #stab(node: Node | null, key: string, visitor: MatchVisitor): void {
-    if (node === null || (node.maxEnd !== null && node.maxEnd <= key)) return;
-    this.#stab(node.left, key, visitor);
-    if (node.start > key) return;
-    if (node.end === null || key < node.end) {
+  #stab(node: Node | null, bytes: Uint8Array, start: number, end: number, visitor: MatchVisitor): void {
+    if (node === null || !isBelow(bytes, start, end, node.maxEnd)) return;
+    this.#stab(node.left, bytes, start, end, visitor);
+    if (isBelow(bytes, start, end, node.start)) return;
+    if (isBelow(bytes, start, end, node.end)) {
       for (let watcher = node.head; watcher !== none; watcher = this.#table.next(watcher)) visitor.matched(watcher);
     }
-    this.#stab(node.right, key, visitor);
+    this.#stab(node.right, bytes, start, end, visitor);
   }
+}
+
+/** Returns whether the key `bytes[start, end)` sorts before a bound. Null is above all keys. */
+function isBelow(bytes: Uint8Array, start: number, end: number, bound: string | null): boolean {
+  if (bound === null) return true;
+  const common = Math.min(end - start, bound.length);
+  for (let i = 0; i < common; i++) {
+    const difference = bytes[start + i]! - bound.charCodeAt(i);
+    if (difference !== 0) return difference < 0;
+  }
+  return common < bound.length;
 }

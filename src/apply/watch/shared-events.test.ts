@@ -63,11 +63,11 @@ test("bursts are limited to 4 MiB for a stream, and to 16 MiB for all", async ()
   assert.deepEqual([await unreadMiB(1), await unreadMiB(10)], [4, 16]);
 });
 
-test("a burst ends after 128 unread responses", async () => {
+test("a burst ends after 1,024 unread responses", async () => {
   const harness = await burst({ streams: 1, puts: 0 });
   while (harness.watches.slowWatchers === 0) {
     harness.put("a", "v".repeat(2000));
     harness.turn();
   }
-  assert.equal(harness.clients.get(1)!.responses.length, 128);
+  assert.equal(harness.clients.get(1)!.responses.length, 1024);
 });

@@ -6,8 +6,9 @@ import type { ReplyBatchWriter } from "../../platform/native/index.js";
 import type { EventBatch } from "./event-batch.js";
 
 export class SharedEvents {
-  /** Offset of the events in the reply batch. */
+  /** Offsets of the events in the reply batch. */
   start = 0;
+  end = 0;
   #replySerial = 0;
   #batchId = 0;
   #firstEvent = 0;
@@ -15,13 +16,13 @@ export class SharedEvents {
 
   /** Returns whether the events in `slot` are consecutive, so that the first one and their number identify them. */
   static isRun(batch: EventBatch, slot: number): boolean {
-    const { pending } = batch;
-    return batch.eventOf(pending.lastDelivery(slot)) - firstEventOf(batch, slot) + 1 === pending.events(slot);
+    return batch.pending.firstDelivery(slot) === batch.pending.lastDelivery(slot);
   }
 
-  /** Notes that the run of events in `slot` has been written at `start`. */
-  remember(writer: ReplyBatchWriter, batch: EventBatch, slot: number, start: number): void {
+  /** Notes that the run of events in `slot` has been written at `[start, end)`. */
+  remember(writer: ReplyBatchWriter, batch: EventBatch, slot: number, start: number, end: number): void {
     this.start = start;
+    this.end = end;
     this.#replySerial = writer.serial;
     this.#batchId = batch.id;
     this.#firstEvent = firstEventOf(batch, slot);
@@ -40,5 +41,5 @@ export class SharedEvents {
 }
 
 function firstEventOf(batch: EventBatch, slot: number): number {
-  return batch.eventOf(batch.pending.firstDelivery(slot));
+  return batch.serialOf(batch.deliveryStart(batch.pending.firstDelivery(slot)));
 }

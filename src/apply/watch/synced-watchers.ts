@@ -2,6 +2,9 @@
  * The synced watchers, which have all events so far and are notified of changes as they happen. A watcher becomes
  * unsynced if it cannot be sent an event, because its client has too many unread bytes or this iteration of the apply
  * loop has sent enough. Only the next revision that it needs is kept.
+ *
+ * Each revision has its own responses, except in a busy turn, which collects the events of several. `sendCollected`
+ * must be called after a run of entries, before anything else happens to the watchers.
  */
 import { emptyRecordView } from "../../storage/backend/index.js";
 import type { ChangeListener, MvccStore, TxnChanges } from "../../storage/mvcc/index.js";
@@ -10,20 +13,27 @@ import { EventBatch, type PreviousReads } from "./event-batch.js";
 import { LongChanges } from "./long-changes.js";
 import type { SendTimes } from "./metrics.js";
 import type { MatchVisitor, RangeIndex, RangeIndices } from "./range-index.js";
+import type { WatchPermissions } from "./watch-permissions.js";
 import type { WatchResponses } from "./watch-responses.js";
 import { WatcherState, type WatcherTable } from "./watcher-table.js";
 import type { Watcher } from "./watcher.js";
 
 /**
- * Limits on the responses (`deliveries`) and bytes sent to synced watchers per iteration of the apply loop, about 1 ms
- * of work. Later changes are not sent directly: all watchers catch up on them, in fewer responses.
+ * Limits on the responses (`deliveries`) and bytes sent to synced watchers per iteration of the apply loop. Later
+ * changes are not sent directly: all watchers catch up on them, in fewer responses. Bytes that responses share count for
+ * each of them.
  */
-const turnMax = { deliveries: 1_000, bytes: 512 << 10 };
+const turnMax = { deliveries: 1_000, bytes: 8 << 20 };
 /**
  * Higher limits than `turnMax`, which are checked even while the watchers of a single revision are being notified. The
  * remaining watchers then become unsynced one by one, which costs more.
  */
 const changeMax = { deliveries: 20_000, bytes: 16 << 20 };
+/** A turn collects events once it has sent this part of `turnMax.bytes`, until one watcher has `collectedBytesMax`. */
+const busyShare = 1 / 16;
+const collectedBytesMax = 256 << 10;
+/** A revision with several events is sent in time slices, by a catch-up pass, if they exceed this size. */
+const directBytesMax = 4 << 20;
 
 interface SyncedDependencies {
   readonly store: MvccStore;
@@ -34,10 +44,12 @@ interface SyncedDependencies {
   readonly counts: PreviousReads;
   /** Takes over the watchers that become unsynced. */
   readonly catchUps: CatchUps;
+  readonly permissions: Pick<WatchPermissions, "isOutdated" | "work">;
   /** Sends the buffered responses if they have grown large. */
   readonly flushIfLarge: () => void;
   /** Schedules an iteration of the apply loop. */
   readonly wake: () => void;
+  readonly turnBytesMax: number | undefined;
 }
 
 export class SyncedWatchers implements ChangeListener, MatchVisitor {
@@ -45,19 +57,24 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
   readonly #watchers: WatcherTable;
   #index: RangeIndex;
   readonly #longChanges: LongChanges;
-  /** Events of the current transaction. */
+  /** The events that have not been sent: those of the current transaction, and any that have been collected. */
   readonly #batch: EventBatch;
   readonly #view = emptyRecordView();
+  /** The last revision whose events were added to the batch, and the first. */
   #revision = 0;
+  #firstRevision = 0;
+  #hasFullResponse = false;
   #isDelete = false;
   /** The revision up to which the synced watchers have been notified. */
   #notifiedRevision: number;
   #turn = { deliveries: 0, bytes: 0 };
+  readonly #turnMax: typeof turnMax;
 
   constructor(dependencies: SyncedDependencies) {
     const { store, watchers, indices, counts } = dependencies;
     this.#dependencies = dependencies;
     this.#watchers = watchers;
+    this.#turnMax = { ...turnMax, bytes: dependencies.turnBytesMax ?? turnMax.bytes };
     this.#notifiedRevision = store.currentRevision;
     this.#index = indices.open();
     this.#batch = new EventBatch(store, watchers, counts);
@@ -78,13 +95,9 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     );
   }
 
-  /** Returns whether a synced watcher of this key has asked for previous values. */
-  wantsPrevious(bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
-    let isWanted = false;
-    this.#index.match(bytes, keyStart, keyEnd, {
-      matched: (watcher) => void (isWanted ||= this.#watchers.prevKv(watcher)),
-    });
-    return isWanted;
+  /** Calls `visitor` for each synced watcher of a key. */
+  match(bytes: Uint8Array, keyStart: number, keyEnd: number, visitor: MatchVisitor): void {
+    this.#index.match(bytes, keyStart, keyEnd, visitor);
   }
 
   beginTurn(): void {
@@ -121,18 +134,41 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
   keysChanged(changes: TxnChanges): void {
     this.#notifiedRevision = changes.revision;
     if (this.#longChanges.isOpen) return this.#endLongChanges(changes);
+    const { permissions } = this.#dependencies;
+    if (permissions.isOutdated || changes.count > 1) this.sendCollected();
+    // Usually this checks all streams, so that none has to fall behind.
+    if (permissions.isOutdated) permissions.work();
     if (this.#index.size === 0) return;
-    if (this.#exceeds(turnMax)) return this.#fallBehind(changes.revision, true);
+    if (this.#exceeds(this.#turnMax)) return this.#fallBehind(changes.revision, true);
     const batch = this.#batch;
     const view = this.#view;
     this.#revision = changes.revision;
+    if (batch.pending.count === 0) this.#firstRevision = changes.revision;
     for (let i = 0; i < changes.count; i++) {
       changes.read(i, view);
       this.#isDelete = changes.isDelete(i);
-      batch.offer(this.#index, this, view.bytes, view.start, view.end, this.#isDelete, this.#revision);
+      batch.offer(this.#index, this, view.bytes, view.start, view.end, this.#isDelete, this.#revision, i);
+      if (batch.length > directBytesMax && i + 1 < changes.count) return this.#leaveToCatchUp(changes.revision);
     }
-    if (batch.pending.count > 0) this.#notify(changes.revision);
-    batch.clear();
+    const isBusy = this.#turn.bytes >= busyShare * this.#turnMax.bytes;
+    const isFull = this.#hasFullResponse || batch.length >= collectedBytesMax || batch.deliveries >= turnMax.deliveries;
+    if (!isBusy || isFull) this.sendCollected();
+  }
+
+  /** Sends the events of the batch. */
+  sendCollected(): void {
+    if (this.#batch.pending.count === 0) return;
+    this.#notify(this.#revision);
+    this.#batch.clear();
+    this.#hasFullResponse = false;
+  }
+
+  /** Discards the events of a revision that is too large to hold at once. */
+  #leaveToCatchUp(revision: number): void {
+    const { pending } = this.#batch;
+    for (let slot = 0; slot < pending.count; slot++) pending.release(slot);
+    this.#batch.clear();
+    this.#fallBehind(revision, true);
   }
 
   /**
@@ -140,6 +176,7 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
    * instead.
    */
   keysChanging(changes: TxnChanges): void {
+    this.sendCollected();
     if (this.#longChanges.matchNewChanges(changes, this.#index)) return;
     this.#longChanges.addGroup(this.#index);
     this.#index = this.#dependencies.indices.open();
@@ -156,7 +193,9 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     const watchers = this.#watchers;
     if (this.#revision < watchers.minRevision(watcher)) return;
     if (!watchers.wants(watcher, this.#isDelete)) return;
-    this.#batch.deliver(watcher);
+    const batch = this.#batch;
+    batch.deliver(watcher);
+    this.#hasFullResponse ||= batch.pending.bytes(watchers.deliverySlot(watcher)) >= collectedBytesMax;
   }
 
   #exceeds(limits: typeof turnMax): boolean {
@@ -173,9 +212,10 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     for (let slot = 0; slot < pending.count; slot++) {
       const watcher = pending.watcher(slot);
       const maySend = responses.maySend(watchers.stream(watcher));
-      if (!maySend || this.#exceeds(changeMax)) {
+      const isLarge = pending.events(slot) > 1 && pending.bytes(slot) > directBytesMax;
+      if (!maySend || isLarge || responses.isOverfull(slot, this.#batch) || this.#exceeds(changeMax)) {
         pending.release(slot);
-        watchers.setMinRevision(watcher, revision);
+        watchers.setMinRevision(watcher, pending.firstRevision(slot));
         this.#index.delete(watcher);
         if (maySend) (late ??= this.#dependencies.indices.open()).add(watcher);
         else catchUps.hold(watcher);
@@ -185,7 +225,7 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
       this.#turn.bytes += responses.sendEvents(slot, this.#batch, revision);
       flushIfLarge();
     }
-    if (late !== null) catchUps.startGroup(late, revision, true);
+    if (late !== null) catchUps.startGroup(late, this.#firstRevision, true);
     times.eventsSent();
   }
 

@@ -8,14 +8,30 @@
  * clients. While all streams together have little unread, a stream may be sent a burst of up to `burstBytesMax`.
  */
 import { bufferBytes } from "../../platform/base/index.js";
-import { gatewayCallBit, ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
+import { gatewayCallBit, PartCode, ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import { sizeVarint, writeVarint, writeVarint64 } from "../../proto/index.js";
+import type { FetchedRecords } from "../../storage/backend/index.js";
+import type { ResponseBudget } from "../read/response-budget.js";
 import { headerBytesMax, type HeaderWriter } from "../requests/response.js";
-import type { EventBatch } from "./event-batch.js";
+import { EventCursor, type EventBatch, type EventsSize } from "./event-batch.js";
 import { SharedEvents } from "./shared-events.js";
-import type { WatchStream } from "./watch-stream.js";
+import type { AuthStore } from "../../state/auth/index.js";
+import type { ControlResponse, WatchStream } from "./watch-stream.js";
 import type { WatcherTable } from "./watcher-table.js";
-import type { WatchId, Watcher } from "./watcher.js";
+import { none, type WatchId, type Watcher } from "./watcher.js";
+
+/** A response or fragment that is built in parts. */
+export interface LongMessage {
+  readonly watcher: Watcher;
+  /** The first event, and the number and maximum size of all. */
+  readonly cursor: EventCursor;
+  readonly events: number;
+  readonly bytes: number;
+  /** The revision in its header. */
+  readonly revision: number;
+  /** Whether the client must join it with the watcher's next message. */
+  readonly isFragment: boolean;
+}
 
 const writableThresholdMax = 64 << 10;
 const writableThresholdMin = 4 << 10;
@@ -31,8 +47,8 @@ const totalBytesMax = bufferBytes("watchResponses");
  * would make its watchers read and encode each event again, separately from those of other streams.
  */
 const usualBurstBytesMax = totalBytesMax / 32;
-/** etcd buffers this many responses for a stream before its watchers count as slow. */
-const burstResponsesMax = 128;
+/** A saturated member can write several hundred responses before it learns that the client has read the first. */
+const burstResponsesMax = 1024;
 /** Total of unread bytes at which bursts are no longer allowed. */
 const burstsBytesMax = totalBytesMax / 8;
 /** Maximum size of a response's fields, excluding its header, cancel reason and events. */
@@ -48,30 +64,19 @@ const cancelReasonTag = 0x32;
 const fragmentTag = 0x38;
 
 export interface ResponseLimits {
-  /** --max-request-bytes plus gRPC's overhead. */
+  /** A response of this size is split for watchers that accept fragments: --max-request-bytes plus gRPC's overhead. */
   readonly fragmentBytesMax: number;
   /** Overrides the size of a burst. */
   readonly burstBytesMax?: number | undefined;
 }
 
-/** A response without events. */
-interface ControlResponse {
-  /** Revision for the header, or 0 to omit it. */
-  readonly revision: number;
-  readonly watchId: WatchId;
-  readonly created?: boolean;
-  readonly canceled?: boolean;
-  readonly compactRevision?: number;
-  readonly cancelReason?: string;
-}
-
-/** Describes one chunk of a large WatchResponse that is passed to the network front end over several time slices. */
-interface ResponsePart {
-  readonly watcher: Watcher;
-  readonly revision: number;
-  readonly fragment: boolean;
-  readonly isFirst: boolean;
-  readonly isLast: boolean;
+interface WatchResponsesOptions extends ResponseLimits {
+  readonly auth: Pick<AuthStore, "generation">;
+  readonly budget: Pick<ResponseBudget, "responseBytesMax">;
+  /** Sends the responses that have been written. */
+  readonly flush: () => void;
+  /** Called when a stream's other watchers may be sent events again after a fragmented response. */
+  readonly resumed: (stream: WatchStream) => void;
 }
 
 export class WatchResponses {
@@ -80,11 +85,11 @@ export class WatchResponses {
   readonly #header: HeaderWriter;
   /** The events that were written last without previous values, and with them. */
   readonly #shared = [new SharedEvents(), new SharedEvents()] as const;
-  /** A response of this size or more is split for watchers that accept fragments. */
-  readonly fragmentBytesMax: number;
+  readonly #options: WatchResponsesOptions;
+  readonly #cursor = new EventCursor();
   readonly #burstBytesMax: number;
-  /** Offset in the reply batch of the events that `#write` wrote last. */
-  #eventsStart = 0;
+  /** Events of less than this size fit in any watcher's message. */
+  readonly #alwaysFitsBytes: number;
   #writableThreshold = writableThresholdMax;
   /**
    * Total unread bytes on streams that wait for a Writable record, by which the network front end reports that the
@@ -95,17 +100,13 @@ export class WatchResponses {
   eventsSent = 0;
   responsesSent = 0;
 
-  constructor(
-    watchers: WatcherTable,
-    writer: ReplyBatchWriter,
-    header: HeaderWriter,
-    { fragmentBytesMax, burstBytesMax = usualBurstBytesMax }: ResponseLimits,
-  ) {
-    this.#burstBytesMax = burstBytesMax;
+  constructor(watchers: WatcherTable, writer: ReplyBatchWriter, header: HeaderWriter, options: WatchResponsesOptions) {
+    this.#options = options;
+    this.#burstBytesMax = options.burstBytesMax ?? usualBurstBytesMax;
+    this.#alwaysFitsBytes = Math.min(options.fragmentBytesMax, options.budget.responseBytesMax) - headBytesMax;
     this.#watchers = watchers;
     this.#writer = writer;
     this.#header = header;
-    this.fragmentBytesMax = fragmentBytesMax;
   }
 
   /**
@@ -132,9 +133,13 @@ export class WatchResponses {
     return this.#unreadBytes >= totalBytesMax;
   }
 
-  /** Returns true if events may be sent to the stream now. Otherwise the stream is said to be blocked. */
-  maySend(stream: WatchStream): boolean {
-    if (stream.isClosed) return false;
+  /**
+   * Returns true if events may be sent to the stream now, for this watcher if one is given. Otherwise the stream is
+   * blocked, or waits for `WatchPermissions` or for the fragments of another watcher.
+   */
+  maySend(stream: WatchStream, watcher: Watcher = none): boolean {
+    if (stream.isClosed || stream.authGeneration !== this.#options.auth.generation) return false;
+    if (stream.fragmented !== none && stream.fragmented !== watcher) return false;
     if (!stream.writableRequested || (stream.unreadBytes < streamBytesMax && !this.isFull)) return true;
     const isBurst = stream.unreadBytes < this.#burstBytesMax && stream.unreadResponses < burstResponsesMax;
     return isBurst && this.#unreadBytes < burstsBytesMax;
@@ -151,6 +156,7 @@ export class WatchResponses {
 
   sendControl(stream: WatchStream, response: ControlResponse): void {
     if (stream.isClosed) return;
+    if (stream.fragmented !== none) return void stream.deferred.push(response);
     const { revision, watchId, created, canceled, compactRevision = 0, cancelReason = "" } = response;
     const writer = this.#writer;
     const sizeMax = headBytesMax + 11 + cancelReason.length * 3;
@@ -172,102 +178,48 @@ export class WatchResponses {
     stream.unreadControlBytes += at - start;
   }
 
+  /** Returns the maximum size of the events in one message to the watcher in `slot`, if it has more than one. */
+  eventBytesMax(slot: number, { pending }: EventBatch): number {
+    const { budget, fragmentBytesMax } = this.#options;
+    const watcher = pending.watcher(slot);
+    const headBytes = this.#header.size(pending.firstRevision(slot)) + idSize(this.#watchers.id(watcher));
+    return (this.#watchers.fragment(watcher) ? fragmentBytesMax - 3 : budget.responseBytesMax) - headBytes;
+  }
+
+  /** Returns whether the pending events in `slot` of the batch exceed one message. */
+  isOverfull(slot: number, batch: EventBatch): boolean {
+    const { pending } = batch;
+    if (pending.bytes(slot) < this.#alwaysFitsBytes) return false;
+    return pending.events(slot) > 1 && pending.bytes(slot) > this.eventBytesMax(slot, batch);
+  }
+
   /**
-   * Sends one watcher's pending events, which are held in `slot` of the batch, and frees the slot. Returns the size of
-   * the responses.
+   * Sends one watcher's pending events, which are held in `slot` of the batch, as one response, and frees the slot.
+   * Returns the size of the response.
    */
   sendEvents(slot: number, batch: EventBatch, revision: number): number {
     const { pending } = batch;
-    const watcher = pending.watcher(slot);
-    const first = pending.firstDelivery(slot);
-    const count = pending.events(slot);
+    const [watcher, events, writer] = [pending.watcher(slot), pending.events(slot), this.#writer];
+    const stream = this.#watchers.stream(watcher);
+    const cursor = this.#cursor.reset(batch, pending.firstDelivery(slot), this.#watchers.prevKv(watcher));
     pending.release(slot);
-    this.countSent(watcher, count);
-    const prevKv = this.#watchers.prevKv(watcher);
-    let size = 0;
-    for (let delivery = first; delivery !== -1; delivery = batch.nextDelivery(delivery)) {
-      size += batch.sizeOf(delivery, prevKv);
-    }
-    if (count > 1 && size + headBytesMax >= this.fragmentBytesMax && this.#watchers.fragment(watcher)) {
-      const head = this.headBytes(watcher, revision, false);
-      if (head + size >= this.fragmentBytesMax) return this.#writeFragments(watcher, batch, revision, head, first);
-    }
-    const writer = this.#writer;
-    const shared = this.#shared[prevKv ? 1 : 0];
-    const mayShare = this.#watchers.stream(watcher).callId < gatewayCallBit && SharedEvents.isRun(batch, slot);
-    if (mayShare && shared.has(writer, batch, slot))
-      return this.#writeShared(watcher, batch, revision, first, shared.start, size);
-    const written = this.#write(watcher, batch, revision, size + headBytesMax, first, -1, false);
-    if (mayShare) shared.remember(writer, batch, slot, this.#eventsStart);
-    return written;
-  }
-
-  /** Writes a WatchResponse whose events are the `size` bytes at `eventsStart` in the reply batch. */
-  #writeShared(
-    watcher: Watcher,
-    batch: EventBatch,
-    revision: number,
-    first: number,
-    eventsStart: number,
-    size: number,
-  ): number {
-    if (this.#watchers.prevKv(watcher)) {
-      for (let delivery = first; delivery !== -1; delivery = batch.nextDelivery(delivery))
-        batch.countPreviousRead(delivery);
-    }
-    const stream = this.#watchers.stream(watcher);
-    const start = this.#writer.begin(stream.callId, ReplyKind.SharedTail, headBytesMax);
+    const shared = this.#shared[cursor.prevKv ? 1 : 0];
+    const mayShare = stream.callId < gatewayCallBit && SharedEvents.isRun(batch, slot);
+    const isShared = mayShare && shared.has(writer, batch, slot);
+    const sizeMax = headBytesMax + (isShared ? 0 : pending.bytes(slot));
+    const start = writer.begin(stream.callId, isShared ? ReplyKind.SharedTail : ReplyKind.Message, sizeMax);
     const headEnd = this.#writeHead(watcher, revision, false, start);
-    const total = headEnd - start + size;
-    this.#writer.finishWithTail(headEnd, eventsStart, size, this.#countUnread(stream, total));
-    return total;
-  }
-
-  /**
-   * Splits a response between events, as etcd does. Each fragment stays below the limit, unless it has only one event.
-   */
-  #writeFragments(watcher: Watcher, batch: EventBatch, revision: number, head: number, first: number): number {
-    const prevKv = this.#watchers.prevKv(watcher);
-    let written = 0;
-    for (let from = first; from !== -1;) {
-      let size = head + 2;
-      let count = 0;
-      let to = from;
-      while (to !== -1) {
-        const length = batch.sizeOf(to, prevKv);
-        if (count > 0 && size + length >= this.fragmentBytesMax) break;
-        size += length;
-        count++;
-        to = batch.nextDelivery(to);
-      }
-      written += this.#write(watcher, batch, revision, size, from, to, to !== -1);
-      from = to;
+    const eventBytes = isShared ? shared.end - shared.start : cursor.write(events, writer.bytes, headEnd) - headEnd;
+    const size = headEnd - start + eventBytes;
+    if (isShared) {
+      for (; cursor.prevKv && cursor.event !== none; cursor.next()) batch.countPreviousRead(cursor.event);
+      writer.finishWithTail(headEnd, shared.start, eventBytes, this.#countUnread(stream, size));
+    } else {
+      this.#finish(stream, size, headEnd + eventBytes);
+      if (mayShare) shared.remember(writer, batch, slot, headEnd, headEnd + eventBytes);
     }
-    return written;
-  }
-
-  /** Writes one WatchResponse with the watcher's queued events from `first` up to, not including, `end`. */
-  #write(
-    watcher: Watcher,
-    batch: EventBatch,
-    revision: number,
-    sizeMax: number,
-    first: number,
-    end: number,
-    fragment: boolean,
-  ): number {
-    const writer = this.#writer;
-    const stream = this.#watchers.stream(watcher);
-    const prevKv = this.#watchers.prevKv(watcher);
-    const start = writer.begin(stream.callId, ReplyKind.Message, sizeMax);
-    const { bytes } = writer;
-    let at = this.#writeHead(watcher, revision, fragment, start);
-    this.#eventsStart = at;
-    for (let delivery = first; delivery !== end; delivery = batch.nextDelivery(delivery)) {
-      at = batch.write(delivery, prevKv, bytes, at);
-    }
-    this.#finish(stream, at - start, at);
-    return at - start;
+    this.#sent(watcher, events, false);
+    return size;
   }
 
   #writeHead(watcher: Watcher, revision: number, fragment: boolean, at: number): number {
@@ -276,36 +228,34 @@ export class WatchResponses {
     return fragment ? writeTrue(bytes, at, fragmentTag) : at;
   }
 
-  // Large responses, which are passed to the network front end in parts over several time slices. See `LongResponse`.
+  // A large response is passed to the edge in parts, over several time slices. Each step returns the size of its part.
 
-  /** Returns the size of a response before its events. */
-  headBytes(watcher: Watcher, revision: number, fragment: boolean): number {
-    return this.#header.size(revision) + idSize(this.#watchers.id(watcher)) + (fragment ? 2 : 0);
+  /** Sends the fields that precede the events. */
+  beginParts({ watcher, revision, isFragment }: LongMessage): number {
+    const start = this.#writer.begin(this.#watchers.stream(watcher).callId, ReplyKind.Part, headBytesMax);
+    const end = this.#writeHead(watcher, revision, isFragment, start);
+    this.#writer.finish(end);
+    return end - start;
   }
 
-  /**
-   * Starts one part, of at most `bytesMax`, of a large WatchResponse. The first part includes the fields that precede
-   * the events. Returns the offset for the events.
-   */
-  beginPart(part: ResponsePart, bytesMax: number): number {
-    const { watcher, revision, fragment, isFirst, isLast } = part;
-    const kind = isLast ? (isFirst ? ReplyKind.Message : ReplyKind.LastPart) : ReplyKind.Part;
-    const at = this.#writer.begin(this.#watchers.stream(watcher).callId, kind, bytesMax);
-    return isFirst ? this.#writeHead(watcher, revision, fragment, at) : at;
+  sendPart(watcher: Watcher, cursor: EventCursor, { events, bytes }: EventsSize): number {
+    const start = this.#writer.begin(this.#watchers.stream(watcher).callId, ReplyKind.Part, bytes);
+    const end = cursor.write(events, this.#writer.bytes, start);
+    this.#writer.finish(end);
+    return end - start;
   }
 
-  /** The buffer into which the current part of a large response is written. */
-  get partBytes(): Uint8Array {
-    return this.#writer.bytes;
+  sendFetched(watcher: Watcher, events: FetchedRecords): number {
+    this.#options.flush();
+    events.send(this.#watchers.stream(watcher).callId, PartCode.Fields, true);
+    return events.length;
   }
 
-  /**
-   * Ends one part of a large WatchResponse at offset `end`. For the last part, `size` is the size of the whole
-   * response.
-   */
-  endPart(part: ResponsePart, end: number, size: number): void {
-    if (part.isLast) this.#finish(this.#watchers.stream(part.watcher), size, end);
-    else this.#writer.finish(end);
+  /** Completes the response, whose parts have this size. */
+  endParts({ watcher, events, isFragment }: LongMessage, size: number): void {
+    const stream = this.#watchers.stream(watcher);
+    this.#finish(stream, size, this.#writer.begin(stream.callId, ReplyKind.LastPart, 0));
+    this.#sent(watcher, events, isFragment);
   }
 
   /** Discards the parts of a response that will not be completed. */
@@ -313,11 +263,23 @@ export class WatchResponses {
     this.#writer.dropParts(stream.callId);
   }
 
-  /** Counts a response with this many events, and suppresses the watcher's next progress notification. */
-  countSent(watcher: Watcher, events: number): void {
+  /** Lets other responses follow if the watcher has been sent fragments, because it needs or gets no more of them. */
+  endFragments(watcher: Watcher): void {
+    const stream = this.#watchers.stream(watcher);
+    if (stream.fragmented !== watcher) return;
+    stream.fragmented = none;
+    stream.fragmentedBytes = 0;
+    for (const response of stream.deferred.splice(0)) this.sendControl(stream, response);
+    this.#options.resumed(stream);
+  }
+
+  /** Counts a message with this many events, and suppresses the watcher's next progress notification. */
+  #sent(watcher: Watcher, events: number, isFragment: boolean): void {
     this.eventsSent += events;
-    this.responsesSent++;
     this.#watchers.setProgressDue(watcher, false);
+    if (isFragment) return;
+    this.responsesSent++;
+    this.endFragments(watcher);
   }
 
   #finish(stream: WatchStream, size: number, end: number): void {

@@ -9,6 +9,17 @@ interface WatchIdIndex {
   hasId(watcher: Watcher, id: WatchId): boolean;
 }
 
+/** A response without events. */
+export interface ControlResponse {
+  /** Revision for the header, or 0 to omit it. */
+  readonly revision: number;
+  readonly watchId: WatchId;
+  readonly created?: boolean;
+  readonly canceled?: boolean;
+  readonly compactRevision?: number;
+  readonly cancelReason?: string;
+}
+
 export class WatchStream {
   readonly callId: number;
   /** This stream's index in the watcher table. */
@@ -20,6 +31,20 @@ export class WatchStream {
   readonly held = emptyList();
   /** True once the call has ended. Its watchers remain for some turns, but nothing is sent to them. */
   isClosed = false;
+  /** The user that has created the stream's latest watcher, or "" for a client without credentials. */
+  user = "";
+  /** The `AuthStore.generation` for which the stream's watchers have been authorized. */
+  authGeneration = 0;
+  /**
+   * The watcher that has been sent a fragment but not the last one, or −1, and the sub revision at which it
+   * continues. Clients join fragments per stream, so nothing else may be sent in between.
+   */
+  fragmented: Watcher = none;
+  fragmentedSub = 0;
+  /** Size of the fragments so far. */
+  fragmentedBytes = 0;
+  /** The responses without events that wait for the last fragment. */
+  readonly deferred: ControlResponse[] = [];
   #nextId = 0;
   /**
    * True while the stream waits for a Writable record, by which the network front end reports that the stream's send

@@ -198,6 +198,11 @@ export class WatcherTable {
   minRevision(watcher: Watcher): number {
     return this.#slab.double(watcher, minRevision);
   }
+  /** Returns the first sub revision of `minRevision` that the watcher needs. It is 0 except after a fragment. */
+  firstSub(watcher: Watcher): number {
+    const stream = this.stream(watcher);
+    return stream.fragmented === watcher ? stream.fragmentedSub : 0;
+  }
   setMinRevision(watcher: Watcher, revision: number): void {
     this.#slab.setDouble(watcher, minRevision, revision);
   }

@@ -17,9 +17,7 @@ const tinyLimits: LongLimits = {
   shortEvents: 2,
   shortBytes: 1000,
   shortPrevious: 1,
-  counted: 60,
-  previous: 40,
-  written: 50,
+  events: 50,
   bytes: 10_000,
 };
 
@@ -42,6 +40,8 @@ interface Watch {
   readonly seen: Seen[];
   /** True if the last response was a fragment, so that its revision is not complete yet. */
   fragmented: boolean;
+  /** True once the client has asked to cancel the watch. */
+  isCanceling: boolean;
   state: "open" | "compacted" | "canceled";
   /** The events that the watch should get from the first `scanned` changes of the history. */
   readonly expected: Change[];
@@ -175,6 +175,7 @@ class Run {
         prevKv: request.prevKv,
         seen: [],
         fragmented: false,
+        isCanceling: false,
         state: "open",
         expected: [],
         scanned: 0,
@@ -184,11 +185,13 @@ class Run {
   }
 
   cancel(): void {
-    const open = this.watches.filter(({ state, callId }) => state !== "canceled" && this.harness.clients.has(callId));
+    const open = this.watches.filter(({ isCanceling, callId }) => !isCanceling && this.harness.clients.has(callId));
     const watch = open[this.prng.below(Math.max(1, open.length))];
     if (watch === undefined) return;
+    watch.isCanceling = true;
     this.pendingRequests.get(watch.callId)!.push((response) => {
       assert.ok(response.canceled && response.watchId === watch.id && response.compactRevision === 0, "a cancel");
+      if (watch.state === "open") this.#checkHeader(watch, response.header!.revision);
       watch.state = "canceled";
     });
     this.harness.cancel(watch.callId, watch.id);
@@ -217,6 +220,12 @@ class Run {
     const watch = this.watches.find(
       (each) => each.callId === callId && each.id === response.watchId && each.state !== "canceled",
     );
+    const fragmented = this.watches.find((each) => each.callId === callId && each.fragmented && each.state === "open");
+    // Once a watch has ended, the responses that waited for its last fragment precede the one that says so.
+    const hasEnded =
+      fragmented?.isCanceling === true || (fragmented?.seen.at(-1)?.revision ?? 0) < this.compactRevision;
+    if (fragmented !== undefined && fragmented !== watch)
+      assert.ok(hasEnded && response.events.length === 0, "a response between the fragments of another watch");
     if (response.compactRevision !== 0) {
       assert.ok(watch !== undefined && watch.state === "open" && response.canceled && !response.created);
       assert.equal(revision, 0);
@@ -246,15 +255,21 @@ class Run {
     }
   }
 
+  #checkHeader(watch: Watch, revision: number): void {
+    const unsent = this.#expected(watch)[watch.seen.length];
+    assert.ok(unsent === undefined || unsent.revision > revision, "a header overtook events");
+  }
+
   #events(watch: Watch, { events, fragment }: WatchResponse, revision: number): void {
     const first = Number(events[0]!.kv!.modRevision);
     if (!watch.fragmented) assert.ok(first > (watch.seen.at(-1)?.revision ?? 0), "a revision was split");
     for (const event of events) {
       const mod = Number(event.kv!.modRevision);
-      assert.ok(mod <= revision, "an event above its header");
+      assert.ok(fragment || mod <= revision, "an event above its header");
       watch.seen.push({ revision: mod, text: describe(event, watch.prevKv) });
     }
     watch.fragmented = fragment;
+    this.#checkHeader(watch, revision);
     const at = watch.seen.length - events.length;
     const expected = this.#expected(watch).slice(at, watch.seen.length);
     assert.equal(expected.length, events.length);
@@ -319,7 +334,7 @@ for (const seed of seeds) {
     const { prng, harness } = run;
     const fetches: ((hasWaited: boolean) => void)[] = [];
     const finishFetches = (): void => fetches.splice(0).forEach((finish) => finish(true));
-    harness.backend.prefetchRecord = (_main, _sub, finish) => fetches.push(finish) > 0;
+    harness.backend.prefetchRecords = (_revisions, finish) => fetches.push(finish) > 0;
     for (let step = 0; step < steps; step++) {
       const choice = prng.below(100);
       const callId = run.anyCall();
@@ -340,7 +355,7 @@ for (const seed of seeds) {
       for (const client of harness.clients.values())
         assert.ok(client.unreadBytes < 1_000_000, "a stalled client has a bounded number of unread bytes");
     }
-    harness.backend.prefetchRecord = () => false;
+    harness.backend.prefetchRecords = () => false;
     finishFetches();
     run.finish();
     assert.ok(run.progressSeen > 0 && run.compactedSeen > 0 && run.watches.length > 50);

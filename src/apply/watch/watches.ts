@@ -4,9 +4,13 @@
  *
  * Guarantees, as in etcd:
  * - A watcher gets each event of its range once and in order.
- * - All events of a revision are in one response, or in its fragments.
+ * - All events of a revision are in one response, or in its fragments, between which the stream carries nothing else.
  * - No event precedes the response to the watcher's creation.
  * - A progress response follows every event up to its revision.
+ *
+ * In addition, a watcher has been sent every event up to the revision in a response's header. The exception is the
+ * response to its creation, which by etcd's contract has the current revision. A watcher gets no event after its user
+ * has lost the permission to read its range.
  *
  * All responses of a stream go through one writer in the order in which they are produced, so none overtakes another.
  *
@@ -14,10 +18,13 @@
  */
 import {
   ErrCompacted,
+  ErrPermissionDenied,
   ErrTooManyRequests,
   ErrWithdrawn,
+  GrpcCode,
   grpcCodeNames,
   unmarshalMessageError,
+  type EtcdErrorClass,
 } from "../../proto/errors/index.js";
 import { CallKind, ReplyBatchWriter, type CallBatchReader } from "../../platform/native/index.js";
 import { decodeWatchRequest, validate, WatchRequestDescriptor, type WatchCreateRequest } from "../../proto/index.js";
@@ -29,14 +36,17 @@ import { type LongLimits, LongResponse, defaultLongLimits } from "./long-respons
 import { attachWatchMetrics, SendTimes } from "./metrics.js";
 import { BatchPool } from "./batch-pool.js";
 import { SyncedWatchers } from "./synced-watchers.js";
+import { WatchPermissions } from "./watch-permissions.js";
 import { WatchProgress } from "./watch-progress.js";
 import { WatchResponses, type ResponseLimits } from "./watch-responses.js";
 import { WatchStream } from "./watch-stream.js";
 import { WatcherState, WatcherTable } from "./watcher-table.js";
 import { none, watchIdOf, type Watcher } from "./watcher.js";
-import { tooLargeError } from "../requests/errors.js";
+import type { ResponseBudget } from "../read/response-budget.js";
+import type { Failure } from "../requests/errors.js";
 import { Fifo, type Clock, type Prng } from "../../platform/base/index.js";
 import type { Registry } from "../../platform/metrics/index.js";
+import type { AuthStore } from "../../state/auth/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import type { MvccStore } from "../../storage/mvcc/index.js";
 import type { Authorizer } from "../requests/authorizer.js";
@@ -49,6 +59,8 @@ const noWatchId = -1;
  * memory for responses is exhausted. Its stream is then closed. Normally the edge's flow control stops the client first.
  */
 const controlBytesMax = 1 << 20;
+/** Maximum number of such responses that wait for a last fragment. The edge's flow control does not see them. */
+const deferredControlsMax = 1 << 17;
 /**
  * Responses are sent before the end of an apply loop iteration once this many bytes are buffered. It is less than the
  * writer's buffer size, so that the next response does not force the buffer to grow.
@@ -60,12 +72,16 @@ const turnRemovalsMax = 1024;
 export interface WatchesOptions extends ResponseLimits, Pick<PrefetcherOptions, "majorPageFaults"> {
   readonly store: MvccStore;
   readonly backend: Backend;
+  readonly auth: AuthStore;
   readonly authorizer: Authorizer;
+  readonly budget: ResponseBudget;
   /** Must not be shared, because `raftTerm` sets its term. */
   readonly header: HeaderWriter;
   readonly send: (bytes: Uint8Array, length: number) => void;
   /** Schedules an iteration of the apply loop. */
   readonly wake: () => void;
+  /** Called when a record is corrupt. */
+  readonly fatal: (error: unknown) => void;
   readonly clock: Clock;
   readonly prng: Prng;
   readonly registry: Registry;
@@ -79,6 +95,8 @@ export interface WatchesOptions extends ResponseLimits, Pick<PrefetcherOptions, 
   readonly longLimits?: LongLimits | undefined;
   /** Overrides the number of watchers of closed streams that a turn removes. */
   readonly removalsMax?: number | undefined;
+  /** Overrides the bytes that a turn sends to synced watchers. */
+  readonly turnBytesMax?: number | undefined;
 }
 
 export class Watches {
@@ -93,34 +111,71 @@ export class Watches {
   readonly #synced: SyncedWatchers;
   readonly #catchUps: CatchUps;
   readonly #longResponse: LongResponse;
+  readonly #permissions: WatchPermissions;
   /** Closed streams whose watchers have not all been removed. */
   readonly #closed = new Fifo<WatchStream>();
   #compactedCount = 0;
+  readonly #previousSearch = {
+    isWanted: false,
+    matched: (watcher: Watcher): void => {
+      this.#previousSearch.isWanted ||= this.#watchers.prevKv(watcher);
+    },
+  };
 
   constructor(options: WatchesOptions) {
-    const { store, backend, prng, wake, counts } = options;
+    const { store, backend, budget, prng, wake, counts, turnBytesMax } = options;
     this.#options = options;
     const watchers = (this.#watchers = new WatcherTable(prng.uint32()));
     const indices = (this.#indices = new RangeIndices(watchers, prng));
-    const responses = new WatchResponses(watchers, this.#writer, options.header, options);
+    const responses: WatchResponses = new WatchResponses(watchers, this.#writer, options.header, {
+      ...options,
+      flush: () => this.flush(),
+      resumed: (stream) => catchUps.release(stream, 0),
+    });
     this.#responses = responses;
     const times = (this.#times = new SendTimes(options.registry, options.clock, responses));
     const limits = options.longLimits ?? defaultLongLimits;
-    const long = new LongResponse(watchers, responses, limits, (stream, size) =>
-      this.#end(stream, tooLargeError(size)),
-    );
+    const long = new LongResponse({ watchers, responses, budget, fetcher: backend.newFetcher(options), limits, wake });
     this.#longResponse = long;
     const shared = { store, watchers, indices, responses, times };
     const compacted = (watcher: Watcher): void => this.#cancelCompacted(watcher);
     const joined = (group: RangeIndex): void => this.#synced.join(group);
     const batches = new BatchPool(() => new EventBatch(store, watchers, counts));
     const prefetcher = new Prefetcher({ ...options, watches: this });
-    const catchUps = new CatchUps({ ...shared, backend, prefetcher, wake, batches, long, compacted, joined });
-    this.#catchUps = catchUps;
+    const tooLarge = (watcher: Watcher, revision: number): void => {
+      catchUps.hold(watcher);
+      this.#end(watchers.stream(watcher), revisionTooLargeError(revision, budget.responseBytesMax));
+    };
     const flushIfLarge = (): void => {
       if (this.#writer.length >= flushBytes) this.flush();
     };
-    this.#synced = new SyncedWatchers({ ...shared, counts, catchUps, flushIfLarge, wake });
+    const catchUps: CatchUps = new CatchUps(
+      {
+        ...shared,
+        backend,
+        budget,
+        prefetcher,
+        wake,
+        batches,
+        long,
+        compacted,
+        joined,
+        tooLarge,
+      },
+      { clock: options.clock, flushIfLarge },
+    );
+    this.#catchUps = catchUps;
+    const permissions = (this.#permissions = new WatchPermissions({
+      auth: options.auth,
+      streams: this.#streams,
+      watchers,
+      denied: (stream, watcher) =>
+        watcher === null
+          ? this.#end(stream, ErrPermissionDenied)
+          : this.#cancelWatcher(stream, watcher, cancelReasonOf(ErrPermissionDenied)),
+      checked: (stream) => catchUps.release(stream, 0),
+    }));
+    this.#synced = new SyncedWatchers({ ...shared, counts, catchUps, permissions, flushIfLarge, wake, turnBytesMax });
     this.#progress = new WatchProgress({
       intervalMs: options.progressIntervalMs,
       clock: options.clock,
@@ -155,9 +210,9 @@ export class Watches {
     this.#options.header.raftTerm = term;
   }
 
-  /** Whether watchers have yet to catch up or to be removed, so that the apply loop must run again. */
+  /** Whether watchers have yet to catch up, to be checked or to be removed, so that the apply loop must run again. */
   get hasWork(): boolean {
-    return this.#catchUps.hasWork || this.#closed.length > 0;
+    return this.#catchUps.hasWork || this.#closed.length > 0 || this.#permissions.hasWork;
   }
 
   /** The first revision that compaction must keep for watchers. See `CatchUps.firstUnread`. */
@@ -165,17 +220,28 @@ export class Watches {
     return this.#catchUps.firstUnread;
   }
 
-  /** See `SyncedWatchers.wantsPrevious`. */
+  /** Returns whether a watcher of this key that is synced, or is catching up, has asked for previous values. */
   wantsPrevious(bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
-    return this.#synced.wantsPrevious(bytes, keyStart, keyEnd);
+    const search = this.#previousSearch;
+    search.isWanted = false;
+    this.#synced.match(bytes, keyStart, keyEnd, search);
+    if (!search.isWanted) this.#catchUps.match(bytes, keyStart, keyEnd, search);
+    return search.isWanted;
   }
 
   beginTurn(): void {
     this.#synced.beginTurn();
+    this.#catchUps.beginTurn();
   }
 
-  /** Removes the watchers of closed streams, and replays history to unsynced ones, for one time slice each. */
+  /** Must be called whenever the applier returns. See `SyncedWatchers`. */
+  entriesApplied(): void {
+    this.#synced.sendCollected();
+  }
+
+  /** Checks permissions, removes the watchers of closed streams, and replays history, for one time slice each. */
   work(): void {
+    this.#permissions.work();
     this.#removeClosed();
     this.#catchUps.work();
   }
@@ -242,13 +308,14 @@ export class Watches {
 
   #open(callId: number): void {
     const stream = new WatchStream(callId, this.#watchers);
+    stream.authGeneration = this.#options.auth.generation;
     this.#streams.set(callId, stream);
     this.#watchers.addStream(stream);
     this.#responses.streams = this.#streams.size;
     this.#progress.opened(stream);
   }
 
-  #end(stream: WatchStream, error: { readonly code: number; readonly message: string }): void {
+  #end(stream: WatchStream, error: Failure): void {
     this.#close(stream);
     this.#writer.status(stream.callId, error.code, error.message);
   }
@@ -280,6 +347,7 @@ export class Watches {
     else if (state === WatcherState.Indexed) this.#indices.of(watcher)!.delete(watcher);
     else this.#catchUps.remove(watcher);
     this.#longResponse.drop(watcher);
+    this.#responses.endFragments(watcher);
     this.#watchers.remove(watcher);
   }
 
@@ -294,7 +362,7 @@ export class Watches {
         this.#times.controlSent();
         break;
       case "cancelRequest":
-        this.#cancelWatcher(stream, request.value.watchId);
+        this.#cancelWatcher(stream, stream.find(watchIdOf(request.value.watchId)));
         break;
       case "progressRequest":
         this.#requestProgress(stream);
@@ -303,7 +371,8 @@ export class Watches {
         // As in etcd, an unknown request does not close the stream.
         return;
     }
-    if (stream.unreadControlBytes > controlBytesMax && this.#responses.isFull) this.#end(stream, ErrTooManyRequests);
+    const hasTooManyUnread = stream.unreadControlBytes > controlBytesMax && this.#responses.isFull;
+    if (hasTooManyUnread || stream.deferred.length > deferredControlsMax) this.#end(stream, ErrTooManyRequests);
   }
 
   #create(stream: WatchStream, request: WatchCreateRequest, caller: number): void {
@@ -330,16 +399,14 @@ export class Watches {
       progressNotify,
     });
     stream.watchers.add(watcher);
+    if (this.#options.auth.isEnabled) stream.user = this.#options.authorizer.user;
     if (progressNotify && stream.progressWatchers++ === 0) this.#progress.add(stream);
     this.#responses.sendControl(stream, { revision, watchId: id, created: true });
     if (isPast) this.#catchUps.enqueue(watcher);
     else this.#synced.add(watcher);
   }
 
-  /**
-   * Returns null if the caller may read the range. Otherwise returns the error, formatted as etcd's client library
-   * prints it.
-   */
+  /** Returns null if the caller may read the range, and otherwise the cancel reason. */
   #authorize({ rangeEnd }: WatchCreateRequest, { start }: WatchedRange, caller: number): string | null {
     const { authorizer } = this.#options;
     if (!authorizer.isEnabled) return null;
@@ -347,18 +414,25 @@ export class Watches {
     const bytes = Buffer.concat([start, rangeEnd]);
     const keyEnd = start.length;
     const rejection = authorizer.checkRead({ bytes, keyStart: 0, keyEnd, endStart: keyEnd, endEnd: bytes.length });
-    return rejection && `rpc error: code = ${grpcCodeNames[rejection.code]} desc = ${rejection.message}`;
+    return rejection && cancelReasonOf(rejection);
   }
 
-  #cancelWatcher(stream: WatchStream, id: bigint): void {
-    const watchId = watchIdOf(id);
-    const watcher = stream.find(watchId);
+  #cancelWatcher(stream: WatchStream, watcher: Watcher, cancelReason = ""): void {
     if (watcher === none) return;
+    const watchId = this.#watchers.id(watcher);
     stream.watchers.delete(watcher);
     const wantsProgress = this.#watchers.progressNotify(watcher);
+    const revision = this.#sentRevision(watcher);
     this.#remove(watcher);
     if (wantsProgress && --stream.progressWatchers === 0) this.#progress.delete(stream);
-    this.#responses.sendControl(stream, { revision: this.#options.store.currentRevision, watchId, canceled: true });
+    this.#responses.sendControl(stream, { revision, watchId, canceled: true, cancelReason });
+  }
+
+  /** Returns a revision up to which the watcher has been sent all events, or has been told that they are compacted. */
+  #sentRevision(watcher: Watcher): number {
+    const { currentRevision } = this.#options.store;
+    if (this.#synced.has(watcher) || this.#watchers.state(watcher) === WatcherState.Compacted) return currentRevision;
+    return Math.min(currentRevision, this.#watchers.minRevision(watcher) - 1);
   }
 
   /** Responds only if every watcher of the stream is synced, with one response for all of them. */
@@ -388,10 +462,23 @@ export class Watches {
     const watchers = this.#watchers;
     watchers.setState(watcher, WatcherState.Compacted);
     this.#compactedCount++;
+    this.#responses.endFragments(watcher);
     const { compactRevision } = this.#options.store;
     const response = { revision: 0, watchId: watchers.id(watcher), canceled: true, compactRevision };
     this.#responses.sendControl(watchers.stream(watcher), response);
   }
+}
+
+/** Formats an error as etcd's client library prints it. */
+const cancelReasonOf = ({ code, message }: EtcdErrorClass): string =>
+  `rpc error: code = ${grpcCodeNames[code]} desc = ${message}`;
+
+function revisionTooLargeError(revision: number, bytesMax: number): Failure {
+  const cause = `the watched events of revision ${revision} exceed the largest response (${bytesMax} bytes)`;
+  return {
+    code: GrpcCode.ResourceExhausted,
+    message: `etcdserver: ${cause}; enable fragments, omit previous values, or watch from a later revision`,
+  };
 }
 
 const emptyRange = "mvcc: watcher range is empty";

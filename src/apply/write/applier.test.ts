@@ -130,7 +130,7 @@ test("alarms reject the affected requests and survive a restart", async () => {
   const restarted = await Harness.open({ backend: backend.crashed() });
   assert.deepEqual(restarted.alarmBoard.read(), [1]);
   assert.equal(restarted.request({ put: { key: a } }).text, full);
-  const status = restarted.read("/etcdserverpb.Maintenance/Status", new Uint8Array(0));
+  const status = restarted.read("status", new Uint8Array(0));
   assert.deepEqual(decodeStatusResponse(status.message).errors, ["memberID:5 alarm:NOSPACE"]);
   const disarm = { ...activate.alarm, action: AlarmAction.DEACTIVATE };
   assert.deepEqual(decodeAlarmResponse(restarted.request({ alarm: { ...disarm, memberID: 6n } }).message).alarms, []);
@@ -146,7 +146,7 @@ test("alarms reject the affected requests and survive a restart", async () => {
   assert.deepEqual(got.alarms, [{ memberID: 1n, alarm: 2 }]);
 });
 
-test("a write over the quota is applied, and the main thread is asked to raise the alarm and reject the call", async () => {
+test("a write over the quota is applied and succeeds, and the main thread is asked to raise the alarm", async () => {
   const harness = await Harness.open({ quotaBackendBytes: 1000 });
   const value = Buffer.alloc(2000);
   const requests: InternalRaftRequestInit[] = [
@@ -154,12 +154,19 @@ test("a write over the quota is applied, and the main thread is asked to raise t
     { txn: { failure: [{ request: { case: "requestPut", value: { key: a, value } } }] } },
   ];
   const entries = requests.map((request) => encodeInternalRaftRequest({ ...request, header: { ID: 77n } }));
-  assert.deepEqual(harness.applyEntries(entries, [7, 0]), []);
+  const replies = harness.applyEntries([...entries, ...entries], [7, 8, 0, 0]);
   assert.deepEqual(
-    harness.events,
-    [7, 0].map((callId) => ({ type: "noSpace", callId })),
+    replies.map(({ callId, code }) => [callId, code]),
+    [
+      [7, 0],
+      [8, 0],
+    ],
   );
-  assert.equal(harness.store.currentRevision, 2, "the put was applied, and the transaction had nothing to do");
+  assert.deepEqual(
+    harness.events.map(({ type }) => type),
+    Array(4).fill("noSpace"),
+  );
+  assert.equal(harness.store.currentRevision, 3, "the puts were applied, and the transactions had nothing to do");
 });
 
 test("etcd#18667: a transaction that reads a compacted revision is rejected entirely, on the proposer and on followers", async () => {

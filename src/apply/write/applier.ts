@@ -19,7 +19,6 @@ import type { MembershipStore } from "../../state/membership/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import {
   AlarmType,
-  CompactionFields,
   DeleteRangeFields,
   isMembershipUpdate,
   loggedRequest,
@@ -35,17 +34,16 @@ import { AuthApplier, isAuthRequest } from "./auth-applier.js";
 import { ClusterApplier } from "./cluster-applier.js";
 import type { FromApply } from "../messages/control.js";
 import { KvWriter } from "./kv-writer.js";
-import { LateResponses } from "./late-responses.js";
 import { LeaseResponder } from "../leases/lease-responder.js";
 import { LeaseWriter } from "./lease-writer.js";
-import { LongWrites } from "./long-writes.js";
+import { LongWrites, type LongWritesOptions } from "./long-writes.js";
 import type { TenantStore } from "./tenant-store.js";
 import { noWaiterCallId, type ApplyMessageReader } from "../messages/messages.js";
 import { type ApplyMetrics, type ApplyOp, type KvCounts, opOfField } from "../requests/metrics.js";
 import type { Authorizer } from "../requests/authorizer.js";
 import { leaseCost, putCost, Quota, txnCost } from "./quota.js";
 import { headerBytesMax, type HeaderWriter, noCall, noResponse } from "../requests/response.js";
-import { writeSlice } from "../requests/slice.js";
+import { usualSlice } from "../requests/slice.js";
 
 /** From this cluster version on, every member persists the remaining TTL from lease checkpoints. */
 const checkpointPersistVersion = { major: 3, minor: 6, patch: 0 } as const;
@@ -64,7 +62,7 @@ interface Compactions {
   apply(bytes: Uint8Array, start: number, end: number, callId: number, raftTerm: number): EtcdErrorClass | null;
 }
 
-export interface ApplierOptions {
+export interface ApplierOptions extends Pick<LongWritesOptions, "longReads" | "budget" | "lateBytesMax"> {
   readonly store: MvccStore;
   readonly backend: Backend;
   readonly membership: MembershipStore;
@@ -86,8 +84,6 @@ export interface ApplierOptions {
   /** Persists the remaining TTL from lease checkpoints even if the cluster version does not require it. */
   readonly leaseCheckpointPersist?: boolean | undefined;
   readonly warningApplyDurationMs: number;
-  /** Overrides gRPC's limit on the size of a response. */
-  readonly responseBytesMax?: number | undefined;
   /** Overrides the work that a delete, transaction or lease revoke does per time slice. */
   readonly writeSlice?: SliceLimits | undefined;
   /** Overrides the size at which responses are sent in the middle of a batch. */
@@ -111,8 +107,6 @@ const unfinished = Symbol("unfinished");
 type Outcome = EtcdErrorClass | null | typeof unfinished;
 
 export class Applier {
-  /** The owner must let these work in each turn. An entry may be waiting for them. */
-  readonly lateResponses: LateResponses;
   readonly #options: ApplierOptions;
   readonly #store: MvccStore;
   readonly #backend: Backend;
@@ -131,7 +125,6 @@ export class Applier {
   readonly #request = new RaftRequestFields();
   readonly #put = new PutFields();
   readonly #delete = new DeleteRangeFields();
-  readonly #compaction = new CompactionFields();
   #appliedIndex: number;
   #appliedTerm: number;
   #dbSize = 0;
@@ -165,10 +158,9 @@ export class Applier {
     this.#auth = new AuthApplier(options);
     this.#authorizer = options.authorizer;
     this.#kv = new KvWriter(options, options.replies);
-    this.#slice = options.writeSlice ?? writeSlice;
+    this.#slice = options.writeSlice ?? usualSlice;
     this.#earlyReplyBytes = options.earlyReplyBytes ?? earlyReplyBytes;
-    this.lateResponses = new LateResponses(options, this.#slice);
-    this.#longWrites = new LongWrites(options, this.#kv.counts, this.lateResponses);
+    this.#longWrites = new LongWrites(options, this.#kv.counts, this.#slice);
     this.#lease = new LeaseWriter(options.store, options.leases, this.#kv.counts);
     this.#leaseResponder = new LeaseResponder(options);
     this.#appliedIndex = options.backend.consistentIndex;
@@ -219,10 +211,9 @@ export class Applier {
     return this.resume();
   }
 
-  /** Called when a client has canceled a call. If the entry in progress belongs to it, its response is skipped. */
+  /** Called when a client has canceled a call. The response to its write is skipped. */
   cancel(callId: number): void {
-    if (this.#isBusy) this.#longWrites.cancel(callId);
-    this.lateResponses.cancel(callId);
+    this.#longWrites.cancel(callId);
   }
 
   /** Called when a snapshot has replaced the backend. Entries up to its consistent index count as applied. */
@@ -346,7 +337,6 @@ export class Applier {
 
   #continueRequest(field: number): Outcome {
     if (field === RequestField.Txn) return this.#stepTxn();
-    if (field === RequestField.Compaction) return this.#applyCompaction(this.#request.start, this.#request.end);
     return field === RequestField.DeleteRange ? this.#stepDeleteRange() : this.#stepLeaseRevoke();
   }
 
@@ -391,11 +381,15 @@ export class Applier {
   }
 
   #reject(rejection: EtcdErrorClass): void {
-    // The client must not see this error before the alarm is active, so the main thread raises the alarm and then
-    // responds.
-    if (rejection === ErrNoSpace && !this.#hasNoSpaceAlarm)
-      this.#options.post({ type: "noSpace", callId: this.#callId });
-    else if (this.#callId !== noCall) this.#replies.status(this.#callId, rejection.code, rejection.message);
+    if (this.#callId !== noCall) this.#replies.status(this.#callId, rejection.code, rejection.message);
+  }
+
+  /**
+   * Asks for the NOSPACE alarm after a write that exceeded the quota. The write is stored, because other members may have
+   * room for it. Unlike in etcd, its call therefore succeeds: a client would retry a rejected write.
+   */
+  #exceededQuota(): void {
+    this.#options.post({ type: "noSpace" });
   }
 
   /** Records the duration of the request that has just finished. */
@@ -420,13 +414,12 @@ export class Applier {
     if (rejection === ErrKeyNotFound) this.counts.ranges++;
     if (rejection !== null) return rejection;
     if (fields.needsPrevious) this.counts.txns++;
-    const fits = this.#quota.allows(putCost(fields));
+    if (!this.#quota.allows(putCost(fields))) this.#exceededQuota();
     this.#store.begin();
-    // As in etcd, a put that exceeds the quota is still stored, because other members may have room for it.
-    if (this.#callId === noCall || !fits) {
+    if (this.#callId === noCall) {
       this.#kv.put(fields, noResponse);
       this.#store.end();
-      return fits ? null : ErrNoSpace;
+      return null;
     }
     const revision = this.#store.currentRevision + 1;
     let at = this.#replies.begin(this.#callId, ReplyKind.MessageAndEnd, headerBytesMax);
@@ -450,13 +443,11 @@ export class Applier {
   }
 
   #stepDeleteRange(): Outcome {
-    return this.#longWrites.step(this.#slice) ? null : unfinished;
+    return this.#longWrites.step() ? null : unfinished;
   }
 
   /** Schedules a compaction. Unlike other requests, it also responds if it is rejected. */
-  #applyCompaction(start: number, end: number): Outcome {
-    this.#compaction.read(this.#bytes, start, end);
-    if (this.lateResponses.readsBelow(this.#compaction.revision)) return unfinished;
+  #applyCompaction(start: number, end: number): EtcdErrorClass | null {
     if (this.#hasCorruptAlarm) {
       this.#reject(ErrCorrupt);
       return ErrCorrupt;
@@ -476,7 +467,7 @@ export class Applier {
     const rejection = lease.grant(this.#bytes, start, end);
     if (rejection !== null) return rejection;
     this.#options.metrics.leaseGranted(lease.grantedTtl);
-    if (!fits) return ErrNoSpace;
+    if (!fits) this.#exceededQuota();
     if (this.#callId !== noCall) this.#leaseResponder.respondGranted(this.#callId, lease.low, lease.high);
     return null;
   }
@@ -498,13 +489,15 @@ export class Applier {
     const denial = this.#authorizer.checkTxn(this.#bytes, start, end);
     if (denial !== null) return denial;
     this.#txnFits = this.#quota.allowsAny(end - start) || this.#quota.allows(txnCost(this.#bytes, start, end));
-    this.#longWrites.beginTxn(this.#bytes, start, end, this.#txnFits ? this.#callId : noCall);
+    this.#longWrites.beginTxn(this.#bytes, start, end, this.#callId);
     return this.#stepTxn();
   }
 
   #stepTxn(): Outcome {
-    if (!this.#longWrites.step(this.#slice)) return unfinished;
-    return this.#longWrites.rejection ?? (this.#txnFits ? null : ErrNoSpace);
+    if (!this.#longWrites.step()) return unfinished;
+    const { rejection } = this.#longWrites;
+    if (rejection === null && !this.#txnFits) this.#exceededQuota();
+    return rejection;
   }
 
   /**

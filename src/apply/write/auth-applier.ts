@@ -84,11 +84,11 @@ export class AuthApplier {
     };
     if (field === RequestField.Authenticate) return this.#logIn(index, read, callId);
     const { auth, authorizer, post } = this.#options;
-    // A concurrent change can make a grant ambiguous after it was checked. Its call then waits for a second attempt.
+    // A concurrent change can take away the effect of a grant after its check. Its call then waits for a second attempt.
     const mustRepeat =
       callId !== noCall &&
       field === RequestField.AuthRoleGrantPermission &&
-      auth.isAmbiguous(read(newAuthRoleGrantPermissionRequest(), mergeAuthRoleGrantPermissionRequest));
+      auth.mayKeepAccess(read(newAuthRoleGrantPermissionRequest(), mergeAuthRoleGrantPermissionRequest));
     const rejection = authorizer.checkAdmin() ?? this.#change(index, field, read);
     if (rejection !== null) return rejection;
     this.#postResult(mustRepeat ? noCall : callId, { invalidatedUser: invalidatedUserOf(field, read) });

@@ -2,7 +2,7 @@
  * Applies entries about the cluster rather than its keys: membership, attributes, versions and alarms. They are rare,
  * so they are fully decoded, and each is reported to the main thread through the worker's port.
  */
-import { readConfChange, type MembershipStore } from "../../state/membership/index.js";
+import { alarmsForClients, readConfChange, type MembershipStore } from "../../state/membership/index.js";
 import { ReplyKind, type ReplyBatchWriter } from "../../platform/native/index.js";
 import {
   AlarmAction,
@@ -94,13 +94,13 @@ export class ClusterApplier {
   }
 
   alarm(index: number, bytes: Uint8Array, start: number, end: number, callId: number): void {
-    const { alarms, post, replies, header, store } = this.#options;
+    const { alarms, membership, post, replies, header, store } = this.#options;
     const request = decodeAlarmRequest(bytes, start, end);
     const reported = this.#changeAlarm(request);
     if (request.action !== AlarmAction.GET) post({ type: "alarms", index, alarms: alarms.all });
     if (callId === noCall) return;
     const rest = encodeAlarmResponse({
-      alarms: reported.map(({ memberId, alarm }) => ({ memberID: memberId, alarm })),
+      alarms: alarmsForClients(reported, membership).map(({ memberId, alarm }) => ({ memberID: memberId, alarm })),
     });
     const revision = store.currentRevision;
     const at = replies.begin(callId, ReplyKind.MessageAndEnd, header.size(revision) + rest.length);
@@ -111,16 +111,17 @@ export class ClusterApplier {
 
   /** Executes an alarm request, and returns the alarms to list in its response. */
   #changeAlarm(request: AlarmRequest): readonly ActiveAlarm[] {
-    const { alarms, metrics } = this.#options;
+    const { alarms, membership, metrics } = this.#options;
     const { action, memberID, alarm } = request;
+    const ownerId = alarmsForClients([{ memberId: memberID, alarm }], membership)[0]!.memberId;
     if (action === AlarmAction.GET) return alarms.get(alarm);
     if (action === AlarmAction.ACTIVATE && alarm !== AlarmType.NONE) {
-      metrics.alarm(memberID, alarm, 1);
+      metrics.alarm(ownerId, alarm, 1);
       return [alarms.activate(memberID, alarm)];
     }
     const deactivated = action === AlarmAction.DEACTIVATE ? alarms.deactivate(memberID, alarm) : undefined;
     if (deactivated === undefined) return [];
-    metrics.alarm(memberID, alarm, -1);
+    metrics.alarm(ownerId, alarm, -1);
     return [deactivated];
   }
 }

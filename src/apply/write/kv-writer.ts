@@ -11,7 +11,8 @@ import type { PutFields } from "../../proto/index.js";
 import type { PrefixQuotas } from "./prefix-quotas.js";
 import { type KvCounts, newKvCounts } from "../requests/metrics.js";
 
-const putPreviousTag = 0x12;
+/** The tag of `PutResponse.prev_kv`. */
+export const putPreviousTag = 0x12;
 
 /** The part of the lease table that a put needs. */
 interface LeaseLookup {
@@ -69,10 +70,10 @@ export class KvWriter {
     let valueBytes = bytes;
     const view = this.#view;
     if (fields.needsPrevious) this.counts.ranges++;
-    if (fields.needsPrevious && this.#store.readKey(bytes, keyStart, keyEnd, 0, view)) {
-      if (at !== noResponse && fields.prevKv) {
-        at = writeDelimited(this.#writer, at, putPreviousTag, view.bytes, view.start, view.end);
-      }
+    const returnsPrevious = at !== noResponse && fields.prevKv;
+    const readsPrevious = returnsPrevious || fields.ignoreValue || fields.ignoreLease;
+    if (readsPrevious && this.#store.readKey(bytes, keyStart, keyEnd, 0, view)) {
+      if (returnsPrevious) at = writeDelimited(this.#writer, at, putPreviousTag, view.bytes, view.start, view.end);
       const kv = this.#kv;
       kv.readView(view);
       if (fields.ignoreValue) {

@@ -9,14 +9,15 @@ import type { EtcdErrorClass } from "../../proto/errors/index.js";
 import { ReplyBatchWriter, ReplyKind } from "../../platform/native/index.js";
 import type { MvccStore, SliceLimits } from "../../storage/mvcc/index.js";
 import { KvWriter, type KvWriterOptions } from "./kv-writer.js";
-import type { LateRange, LateResponses, LateResponsesOptions } from "./late-responses.js";
+import { LateResponses, unreadFailure, type LateResponsesOptions } from "./late-responses.js";
 import { RangeDeleter } from "./range-deleter.js";
+import type { ResponseBudget } from "../read/response-budget.js";
+import { ResponseWriter } from "../read/response-writer.js";
 import { headerBytesMax, type HeaderWriter, noCall, noResponse } from "../requests/response.js";
 import { Slice } from "../requests/slice.js";
-import { SplicedResponse } from "../requests/spliced-response.js";
 import { TxnWriter } from "./txn-writer.js";
 import { DeleteRangeFields } from "../../proto/index.js";
-import { rejectTooLarge, responseBytesMax } from "../requests/errors.js";
+import { afterWrite, tooLargeError, type Failure, type WriteRevisions } from "../requests/errors.js";
 import type { KvCounts } from "../requests/metrics.js";
 
 /**
@@ -25,54 +26,56 @@ import type { KvCounts } from "../requests/metrics.js";
  */
 const copiedReplyBytesMax = 64 << 10;
 
-interface LongWritesOptions extends KvWriterOptions, LateResponsesOptions {
+export interface LongWritesOptions extends KvWriterOptions, LateResponsesOptions {
   readonly replies: ReplyBatchWriter;
+  /** Sends a separate reply batch. */
+  readonly send: (bytes: Uint8Array, length: number) => void;
   readonly header: HeaderWriter;
+  readonly budget: ResponseBudget;
 }
 
-const Phase = { None: 0, Delete: 1, TxnPath: 2, Txn: 3 } as const;
+/** In `Ending`, everything has been written, and the response may have to wait for room in `LateResponses`. */
+const Phase = { None: 0, Delete: 1, TxnPath: 2, Txn: 3, Ending: 4 } as const;
 type Phase = (typeof Phase)[keyof typeof Phase];
 
 export class LongWrites {
+  /** The error if the request was rejected. Valid once `step` has returned true. */
+  rejection: EtcdErrorClass | null = null;
   readonly #options: LongWritesOptions;
   readonly #store: MvccStore;
   readonly #header: HeaderWriter;
   readonly #counts: KvCounts;
+  readonly #limits: SliceLimits;
   readonly #late: LateResponses;
   readonly #reply = new ReplyBatchWriter();
+  readonly #writer: ResponseWriter;
   readonly #deleter: RangeDeleter;
   readonly #txn: TxnWriter;
   readonly #delete = new DeleteRangeFields();
   readonly #slice = new Slice();
-  readonly #responseBytesMax: number;
-  readonly #writeHeader = (revision: number, bytes: Uint8Array, at: number): number =>
-    this.#header.write(revision, bytes, at);
   // State of the current request.
   #phase: Phase = Phase.None;
   #callId = noCall;
-  #rejection: EtcdErrorClass | null = null;
-  /** Start offset of the response, and the bytes reserved for its header. */
-  #at = 0;
-  #headerSpace = 0;
+  /** Why the call gets an error instead of its response. */
+  #failure: Failure | null = null;
+  /** Offsets of the response, or `noResponse`. Its header is written last, into the space before `#bodyStart`. */
+  #start = noResponse;
+  #bodyStart = noResponse;
+  #end = noResponse;
   #opsBefore = 0;
-  /** True if the client has canceled the call. */
-  #isCanceled = false;
 
-  constructor(options: LongWritesOptions, counts: KvCounts, late: LateResponses) {
-    this.#late = late;
+  /** `limits` is the work of one time slice. */
+  constructor(options: LongWritesOptions, counts: KvCounts, limits: SliceLimits) {
+    const { store } = options;
     this.#options = options;
-    this.#store = options.store;
+    this.#store = store;
     this.#header = options.header;
     this.#counts = counts;
-    this.#responseBytesMax = options.responseBytesMax ?? responseBytesMax;
-    this.#deleter = new RangeDeleter(options.store, this.#reply);
-    const kv = new KvWriter(options, this.#reply, counts);
-    this.#txn = new TxnWriter(options.store, kv, this.#reply);
-  }
-
-  /** The error if the request was rejected. Valid once `step` has returned true. */
-  get rejection(): EtcdErrorClass | null {
-    return this.#rejection;
+    this.#limits = limits;
+    this.#late = new LateResponses(options);
+    this.#writer = new ResponseWriter(store, this.#reply);
+    this.#deleter = new RangeDeleter(store, this.#writer);
+    this.#txn = new TxnWriter(store, new KvWriter(options, this.#reply, counts), this.#writer);
   }
 
   /**
@@ -82,14 +85,13 @@ export class LongWrites {
   beginDelete(bytes: Uint8Array, start: number, end: number, callId: number): void {
     this.#begin(Phase.Delete, callId);
     this.#delete.read(bytes, start, end);
-    this.#store.begin();
     this.#counts.deletes++;
     if (this.#delete.prevKv) {
       this.#counts.ranges++;
       this.#counts.txns++;
     }
-    this.#at = this.#beginReply();
-    this.#deleter.start(this.#delete, this.#at, this.#at + this.#responseBytesMax, this.#writeHeader);
+    this.#beginWrite();
+    this.#deleter.start(this.#delete, callId !== noCall);
   }
 
   /**
@@ -105,123 +107,114 @@ export class LongWrites {
    * Runs the request for one time slice. Returns true when it is complete or rejected. The Raft term must already be
    * set on the response header writer.
    */
-  step(limits: SliceLimits): boolean {
+  step(): boolean {
     const slice = this.#slice;
-    slice.reset(limits);
-    if (this.#phase === Phase.Delete) return this.#deleter.step(slice) && this.#endDelete();
-    if (this.#phase === Phase.TxnPath) {
-      if (!this.#txn.stepPath(slice)) return false;
-      this.#rejection = this.#txn.check();
-      if (this.#rejection !== null) {
-        this.#phase = Phase.None;
-        return true;
-      }
-      this.#beginExecute();
-    }
-    if (!this.#txn.stepExecute(slice)) return false;
-    const { response, at } = this.#txn;
-    if (response.hasGaps && !this.#late.hasRoomFor(at + response.gapBytes)) return false;
-    this.#endTxn();
-    this.#txn.dropResponse();
+    slice.reset(this.#limits);
+    if (this.#phase === Phase.TxnPath && this.#txn.stepPath(slice) && !this.#beginExecute()) return true;
+    if (this.#phase === Phase.Delete) this.#stepDelete(slice);
+    else if (this.#phase === Phase.Txn) this.#stepTxn(slice);
+    if (this.#start !== noResponse) this.#checkResponse();
+    if (this.#phase !== Phase.Ending || this.#mustWait()) return false;
+    const before = this.#store.currentRevision;
+    this.#respond({ before, after: this.#store.end() });
+    this.#phase = Phase.None;
     return true;
   }
 
-  /** Skips the current request's response if it belongs to the canceled call. */
+  /** Skips the response to a call that the client has canceled. */
   cancel(callId: number): void {
+    this.#late.forget(callId);
     if (this.#phase === Phase.None || this.#callId !== callId) return;
-    if (this.#phase === Phase.TxnPath) this.#callId = noCall;
-    else this.#isCanceled = true;
-    if (this.#phase === Phase.Txn) this.#txn.dropResponse();
+    this.#callId = noCall;
+    this.#dropResponse(null);
   }
 
   #begin(phase: Phase, callId: number): void {
     this.#phase = phase;
     this.#callId = callId;
-    this.#rejection = null;
-    this.#isCanceled = false;
+    this.rejection = this.#failure = null;
   }
 
-  /** Starts the reply and returns its offset, or `noResponse` if no call waits for it. */
-  #beginReply(): number {
-    return this.#callId === noCall
-      ? noResponse
-      : this.#reply.begin(this.#callId, ReplyKind.MessageAndEnd, headerBytesMax);
+  /** Opens the store's transaction and the response. The header gets the space that it needs if anything changes. */
+  #beginWrite(): void {
+    this.#store.begin();
+    this.#bodyStart = noResponse;
+    if (this.#callId === noCall) return;
+    this.#writer.begin(this.#limits);
+    this.#start = this.#reply.begin(this.#callId, ReplyKind.MessageAndEnd, headerBytesMax);
+    this.#bodyStart = this.#start + this.#header.size(this.#store.currentRevision + 1);
   }
 
-  get #opCount(): number {
+  #opCount(): number {
     return this.#counts.puts + this.#counts.deletes + this.#counts.ranges;
   }
 
-  /**
-   * Starts executing the transaction. Reserves space for the response header, which comes first but whose revision is
-   * only known at the end.
-   */
-  #beginExecute(): void {
-    this.#phase = Phase.Txn;
-    this.#opsBefore = this.#opCount;
-    this.#store.begin();
-    this.#at = this.#beginReply();
-    this.#headerSpace = this.#header.size(this.#store.currentRevision + 1);
-    if (this.#at === noResponse) this.#txn.beginExecute(noResponse, 0);
-    else this.#txn.beginExecute(this.#at + this.#headerSpace, this.#at + this.#responseBytesMax);
-  }
-
-  /** Returns false if the response must wait for room in `LateResponses`. */
-  #endDelete(): boolean {
-    const { at, chunkBytes, overflowed } = this.#deleter;
-    const isLate = chunkBytes > 0 && !overflowed && !this.#isCanceled;
-    if (isLate && !this.#late.hasRoomFor(chunkBytes)) return false;
-    this.#store.end();
-    const chunks = this.#deleter.takeChunks();
-    if (isLate) {
-      const response = new SplicedResponse();
-      response.insert(at, chunks);
-      this.#respondLate(response, this.#at, at, []);
-    } else this.#end(overflowed, at);
+  /** Returns false if the transaction is rejected. */
+  #beginExecute(): boolean {
+    this.rejection = this.#txn.check();
+    this.#phase = this.rejection === null ? Phase.Txn : Phase.None;
+    if (this.rejection !== null) return false;
+    this.#opsBefore = this.#opCount();
+    this.#beginWrite();
+    this.#txn.beginExecute(this.#bodyStart);
     return true;
   }
 
-  #endTxn(): void {
-    const revision = this.#store.end();
-    if (this.#opCount - this.#opsBefore > 1) this.#counts.txns++;
-    if (this.#txn.response.hasGaps) return this.#endTxnWithGaps(revision);
-    let responseEnd = this.#txn.at;
-    if (responseEnd !== noResponse) {
-      const { bytes } = this.#reply;
-      const size = this.#header.size(revision);
-      if (size !== this.#headerSpace) {
-        bytes.copyWithin(this.#at + size, this.#at + this.#headerSpace, responseEnd);
-        responseEnd += size - this.#headerSpace;
-      }
-      this.#header.write(revision, bytes, this.#at);
-    }
-    this.#end(this.#txn.overflowed, responseEnd);
+  #stepDelete(slice: Slice): void {
+    if (!this.#deleter.step(slice)) return;
+    if (this.#start !== noResponse) this.#end = this.#deleter.write(this.#bodyStart, slice);
+    this.#phase = Phase.Ending;
   }
 
-  #endTxnWithGaps(revision: number): void {
-    const { response, lateRanges, at } = this.#txn;
-    const start = this.#at + this.#headerSpace - this.#header.size(revision);
-    this.#header.write(revision, this.#reply.bytes, start);
-    this.#respondLate(response, start, at, lateRanges.splice(0));
+  #stepTxn(slice: Slice): void {
+    if (!this.#txn.stepExecute(slice)) return;
+    if (this.#opCount() - this.#opsBefore > 1) this.#counts.txns++;
+    this.#end = this.#txn.at;
+    this.#phase = Phase.Ending;
   }
 
-  #respondLate(response: SplicedResponse, start: number, end: number, ranges: LateRange[]): void {
-    response.detach(this.#reply, start, end);
-    this.#reply.clear();
-    this.#late.add(this.#callId, response, ranges);
-    this.#phase = Phase.None;
+  #mustWait(): boolean {
+    return this.#start !== noResponse && this.#writer.response.hasGaps && !this.#late.hasRoom;
   }
 
-  /** Sends the response if a call waits for it, or an error if the response has grown too large. */
-  #end(overflowed: boolean, responseEnd: number): void {
-    this.#phase = Phase.None;
-    if (this.#callId === noCall) return;
+  /** Gives up a response that is too large, or that would make entries wait until clients have read. */
+  #checkResponse(): void {
+    const { budget } = this.#options;
+    const bytes = this.#writer.pendingBytes;
+    if (bytes > budget.responseBytesMax) this.#dropResponse(tooLargeError(bytes, budget.responseBytesMax));
+    else if (this.#phase === Phase.Ending && this.#mustWait() && budget.poll()) this.#dropResponse(unreadFailure);
+  }
+
+  #dropResponse(failure: Failure | null): void {
+    this.#failure = failure;
+    if (this.#start === noResponse) return;
+    this.#start = noResponse;
+    this.#reply.abandon();
+    this.#writer.begin(this.#limits);
+    this.#deleter.dropResponse();
+    this.#txn.dropResponse();
+  }
+
+  #respond(revisions: WriteRevisions): void {
+    const { replies, send } = this.#options;
     const reply = this.#reply;
-    if (this.#isCanceled) reply.abandon();
-    else if (overflowed) rejectTooLarge(reply, this.#callId);
-    else reply.finish(responseEnd);
-    if (reply.length > copiedReplyBytesMax) this.#options.send(reply.bytes, reply.length);
-    else if (reply.length > 0) this.#options.replies.append(reply.bytes, reply.length);
+    if (this.#failure !== null) {
+      const { code, message } = afterWrite(this.#failure, revisions);
+      replies.status(this.#callId, code, message);
+    }
+    if (this.#start === noResponse) return;
+    // The header is shorter than its space only if nothing has changed.
+    const headerStart = this.#bodyStart - this.#header.size(revisions.after);
+    this.#header.write(revisions.after, reply.bytes, headerStart);
+    if (this.#writer.response.hasGaps)
+      this.#late.add(this.#callId, this.#writer.detach(headerStart, this.#end), revisions);
+    else {
+      if (headerStart > this.#start) reply.bytes.copyWithin(this.#start, headerStart, this.#end);
+      reply.finish(this.#end - (headerStart - this.#start));
+      if (reply.length > copiedReplyBytesMax) send(reply.bytes, reply.length);
+      else replies.append(reply.bytes, reply.length);
+    }
     reply.clear();
+    this.#start = noResponse;
   }
 }

@@ -123,3 +123,14 @@ export class Quota {
     return cost === 0 || this.#used() + cost < this.#bytesMax + extraBytes;
   }
 }
+
+/**
+ * The limit of the key index is this much higher while the store is compacted at its current revision. Keys that were
+ * deleted at that revision stay in the index until a compaction at a later one, and only a write can create that revision.
+ */
+const compactedIndexFactor = 1.5;
+
+/** Returns whether a key index of `usedBytes` has no room for further writes. */
+export function isKeyIndexFull(usedBytes: number, bytesMax: number, isCompacted: boolean): boolean {
+  return usedBytes >= (isCompacted ? compactedIndexFactor : 1) * bytesMax;
+}

@@ -1,12 +1,12 @@
 /** The keys of the puts and deletes that a transaction has yet to execute. All offsets refer to its request. */
 import { compareBytes, isOpenEnd } from "../../platform/base/index.js";
-import type { RangeQuery } from "../../storage/mvcc/index.js";
+import type { KeySpan } from "../../storage/mvcc/index.js";
 
 /** Maximum number of writes with which a range is compared, so that a transaction does not take quadratic time. */
 const comparedMax = 128;
 const offsetsPerWrite = 4;
 
-type Keys = Pick<RangeQuery, "keyStart" | "keyEnd" | "endStart" | "endEnd">;
+type Keys = Omit<KeySpan, "bytes">;
 
 export class RemainingWrites {
   readonly #offsets: number[] = [];

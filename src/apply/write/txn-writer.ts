@@ -8,25 +8,22 @@
  * store may be read at its current revision, which does not advance until the write transaction ends. It must not be
  * written.
  *
- * Once the first time slice is used up, a range is left to `LateResponses` if some revision will hold the state that it sees.
- * That is so unless it is between two changes, of which the later may affect it.
+ * Once the first time slice is used up, a range is found after the entry if some revision will hold the state that it
+ * sees. That is so unless it is between two changes, of which the later may affect it.
  *
  *   begin → stepPath until true → check → beginExecute → stepExecute until true
  *
  * The last two steps run inside a write transaction that the caller has opened.
  */
-import { copyOf, fail } from "../../platform/base/index.js";
 import { ErrLeaseNotFound, type EtcdErrorClass } from "../../proto/errors/index.js";
-import type { ReplyBatchWriter } from "../../platform/native/index.js";
-import { RevisionStatus, type MvccStore } from "../../storage/mvcc/index.js";
-import type { KvWriter } from "./kv-writer.js";
-import type { LateRange } from "./late-responses.js";
+import type { MvccStore } from "../../storage/mvcc/index.js";
+import { putPreviousTag, type KvWriter } from "./kv-writer.js";
 import { RemainingWrites } from "./remaining-writes.js";
 import { RangeDeleter } from "./range-deleter.js";
-import { RangeReader } from "../read/range-reader.js";
+import { checkTxnRangeRevision, RangePlan } from "../read/range-plan.js";
+import type { ResponseWriter } from "../read/response-writer.js";
 import { nestedHeaderBytesMax, noResponse, openDelimited, writeNestedHeader } from "../requests/response.js";
 import type { Slice } from "../requests/slice.js";
-import { SplicedResponse } from "../requests/spliced-response.js";
 import { TxnPath } from "../read/txn-path.js";
 import {
   CursorStack,
@@ -38,17 +35,17 @@ import {
   RangeFields,
   TxnTag,
 } from "../../proto/index.js";
-import { checkTxnRangeRevision } from "../requests/errors.js";
 
+const headerTag = 0x0a;
 const responsesTag = 0x1a;
 const succeededTag = 0x10;
 
 export class TxnWriter {
   readonly #store: MvccStore;
   readonly #kv: KvWriter;
-  readonly #writer: ReplyBatchWriter;
+  readonly #writer: ResponseWriter;
   readonly #path: TxnPath;
-  readonly #range: RangeReader;
+  readonly #plan = new RangePlan();
   readonly #deleter: RangeDeleter;
   readonly #cursors = new CursorStack();
   readonly #op = new OpReader();
@@ -69,28 +66,17 @@ export class TxnWriter {
   /** The kind of the Range or DeleteRange op in progress, or `None`. */
   #running: OpKind = OpKind.None;
   #at = noResponse;
-  #endMax = 0;
-  #overflowed = false;
   readonly #writes = new RemainingWrites();
   #isFirstSlice = true;
-  /** The gaps in the response, and the ranges that have yet to be read into them. */
-  response = new SplicedResponse();
-  readonly lateRanges: LateRange[] = [];
 
-  /** `kv` must write its responses to the same `writer`. */
-  constructor(store: MvccStore, kv: KvWriter, writer: ReplyBatchWriter) {
+  constructor(store: MvccStore, kv: KvWriter, writer: ResponseWriter) {
     this.#store = store;
     this.#kv = kv;
     this.#writer = writer;
     this.#path = new TxnPath(store);
-    this.#range = new RangeReader(store, writer);
     this.#deleter = new RangeDeleter(store, writer);
   }
 
-  /** Whether the response exceeded the maximum size. */
-  get overflowed(): boolean {
-    return this.#overflowed;
-  }
   /** End offset of the response; `noResponse` if there is none. */
   get at(): number {
     return this.#at;
@@ -98,7 +84,7 @@ export class TxnWriter {
 
   /** Starts on the TxnRequest in `bytes[start, end)`, which must remain valid until the transaction is done. */
   begin(bytes: Uint8Array, start: number, end: number): void {
-    this.#path.begin(bytes, start, end);
+    this.#path.begin(bytes, start, end, this.#store.currentRevision);
   }
 
   /** Evaluates compares for one time slice. Returns true when the branch taken by every nested transaction is known. */
@@ -121,14 +107,12 @@ export class TxnWriter {
   }
 
   /**
-   * Starts execution. The response (without its header) is written at offset `at`, and may extend only slightly past
-   * `endMax`. With `noResponse`, only the ops that modify the store are executed.
+   * Starts execution. The response (without its header) is written at offset `at`. With `noResponse`, only the ops that
+   * modify the store are executed.
    */
-  beginExecute(at: number, endMax: number): void {
+  beginExecute(at: number): void {
     this.#pathAt = 0;
     this.#at = at;
-    this.#endMax = endMax;
-    this.#overflowed = false;
     this.#isFirstSlice = true;
     this.#running = OpKind.None;
     this.#depth = -1;
@@ -137,27 +121,19 @@ export class TxnWriter {
 
   /** Executes ops for one time slice. Returns true when all ops have been executed. */
   stepExecute(slice: Slice): boolean {
-    while (this.#depth >= 0) {
-      const before = this.#size;
-      if (slice.isUsedUp || !this.#advance(slice)) {
-        this.#isFirstSlice = false;
-        return false;
-      }
-      slice.bytes -= Math.max(0, this.#size - before);
+    while (this.#depth >= 0 && !slice.isUsedUp) {
+      if (this.#running === OpKind.Range) this.#stepRange(slice);
+      else if (this.#running === OpKind.DeleteRange) this.#stepDelete(slice);
+      else this.#nextOp(slice);
     }
-    return true;
+    this.#isFirstSlice = false;
+    return this.#depth < 0;
   }
 
-  /** The offset at which the response would end if it had no gaps. */
-  get #size(): number {
-    return this.#at + this.response.gapBytes + this.#deleter.chunkBytes;
-  }
-
-  /** Stops building the response. Read-only ops are skipped from here on. Must be called after each transaction. */
+  /** Stops building the response. Read-only ops are skipped from here on. */
   dropResponse(): void {
     this.#at = noResponse;
-    if (this.response.hasGaps) this.lateRanges.length = 0;
-    this.response = this.response.renewed();
+    this.#deleter.dropResponse();
     if (this.#running === OpKind.Range) this.#running = OpKind.None;
   }
 
@@ -216,18 +192,7 @@ export class TxnWriter {
   }
 
   #enter(start: number, end: number): void {
-    if (!this.#descend(start, end) || this.#at === noResponse) return;
-    this.#writer.ensure(this.#at + 2);
-    this.#writer.bytes[this.#at++] = succeededTag;
-    this.#writer.bytes[this.#at++] = 1;
-  }
-
-  /** Advances the op in progress, or starts the next one. Returns false if the time slice is used up. */
-  #advance(slice: Slice): boolean {
-    if (this.#running === OpKind.Range) return this.#stepRange(slice);
-    if (this.#running === OpKind.DeleteRange) this.#stepDelete(slice);
-    else this.#nextOp(slice);
-    return true;
+    if (this.#descend(start, end) && this.#at !== noResponse) this.#writeShortField(succeededTag, 1);
   }
 
   #nextOp(slice: Slice): void {
@@ -238,31 +203,30 @@ export class TxnWriter {
       return;
     }
     slice.keys--;
-    this.#isFirstSlice &&= !slice.isUsedUp;
     this.#op.read(this.#path.bytes, cursor.start, cursor.end);
     if (this.#at !== noResponse) this.#openOp(this.#op.kind);
-    this.#beginOp();
+    this.#beginOp(slice);
   }
 
   /** Starts the op that was just read. Puts and empty ops complete immediately. */
-  #beginOp(): void {
+  #beginOp(slice: Slice): void {
     const { kind, start, end } = this.#op;
     switch (kind) {
       case OpKind.Range:
-        if (this.#at !== noResponse) this.#beginRange(start, end);
+        if (this.#at !== noResponse) this.#beginRange(start, end, slice);
         return;
       case OpKind.DeleteRange:
         this.#writes.dropFirst();
         this.#beginDelete(start, end);
         return;
       case OpKind.Txn:
-        if (this.#at !== noResponse) this.#writeEmptyHeader();
+        if (this.#at !== noResponse) this.#writeShortField(headerTag, 0);
         this.#enter(start, end);
         return;
       case OpKind.Put:
         this.#writes.dropFirst();
         this.#put.read(this.#path.bytes, start, end);
-        this.#executePut();
+        this.#executePut(slice);
         break;
       case OpKind.None:
         break;
@@ -273,13 +237,14 @@ export class TxnWriter {
   /** Starts encoding the op's ResponseOp message. `#closeOp` fills in its length. */
   #openOp(kind: OpKind): void {
     const depth = this.#depth;
-    if (depth === 0) this.response.operations++;
-    this.#at = this.#opStarts[depth] = openDelimited(this.#writer, this.#at, responsesTag);
+    const { batch, response } = this.#writer;
+    if (depth === 0) response.operations++;
+    this.#at = this.#opStarts[depth] = openDelimited(batch, this.#at, responsesTag);
     this.#variantStarts[depth] = noResponse;
     // The fields of ResponseOp's oneof have the same tags as RequestOp's. An op with none of them set gets an empty
     // response.
     if (kind === OpKind.None) return;
-    this.#at = this.#variantStarts[depth] = openDelimited(this.#writer, this.#at, kind);
+    this.#at = this.#variantStarts[depth] = openDelimited(batch, this.#at, kind);
   }
 
   /** Completes the current op and closes its ResponseOp. */
@@ -287,93 +252,77 @@ export class TxnWriter {
     this.#running = OpKind.None;
     if (this.#at === noResponse) return;
     const variantStart = this.#variantStarts[this.#depth]!;
-    if (variantStart !== noResponse) this.#at = this.response.closeField(this.#writer, variantStart, this.#at);
-    this.#at = this.response.closeField(this.#writer, this.#opStarts[this.#depth]!, this.#at);
-    if (this.#size > this.#endMax) this.#overflow();
+    const { batch, response } = this.#writer;
+    if (variantStart !== noResponse) this.#at = response.closeField(batch, variantStart, this.#at);
+    this.#at = response.closeField(batch, this.#opStarts[this.#depth]!, this.#at);
   }
 
-  /** Marks the response as too large. The remaining ops are executed without a response. */
-  #overflow(): void {
-    this.#overflowed = true;
-    this.dropResponse();
-  }
-
-  #beginRange(start: number, end: number): void {
+  #beginRange(start: number, end: number, slice: Slice): void {
     this.#rangeFields.read(this.#path.bytes, start, end);
-    this.#writer.ensure(this.#at + nestedHeaderBytesMax);
-    this.#at = writeNestedHeader(this.#store.visibleRevision, this.#writer.bytes, this.#at);
+    this.#writeHeader(this.#store.visibleRevision);
     this.#kv.counts.ranges++;
-    if (!this.#isFirstSlice && this.#postponeRange()) return;
-    const status = this.#range.start(this.#rangeFields, 0, this.#at, this.#endMax - this.response.gapBytes);
-    if (status !== RevisionStatus.Ok)
-      fail("a range failed after the transaction's checks", { status, visible: this.#store.visibleRevision });
+    this.#writer.find(this.#plan.forRange(this.#rangeFields, this.#store.visibleRevision));
     this.#running = OpKind.Range;
+    if (!this.#isFirstSlice && this.#mayFindLater) this.#endRange(slice);
   }
 
-  #stepRange(slice: Slice): boolean {
-    const isDone = this.#range.step(slice);
-    slice.keys -= this.#range.workDone;
-    if (this.#range.overflowed) {
-      this.#overflow();
-      return true;
-    }
-    if (!isDone) {
-      if (!this.#isFirstSlice || !this.#postponeRange()) this.#range.moveTo(this.response);
-      return false;
-    }
-    this.#at = this.#range.at;
-    this.response.keys += this.#range.count;
-    this.#closeOp();
-    return true;
+  #stepRange(slice: Slice): void {
+    if (this.#writer.step(slice) || this.#mayFindLater) this.#endRange(slice);
   }
 
-  /** Completes the current op with a gap for its range. Returns false if the range must be read now. */
-  #postponeRange(): boolean {
+  /** Whether a revision will hold the state that the current range sees. */
+  get #mayFindLater(): boolean {
     const fields = this.#rangeFields;
     const seesOwnRevision = fields.revision <= 0 && this.#store.changeCount > 0;
-    if (seesOwnRevision && this.#writes.mayChange(fields.bytes, fields)) return false;
-    const request = copyOf(fields.bytes, this.#op.start, this.#op.end);
-    const revision = fields.revision > 0 ? fields.revision : this.#store.visibleRevision;
-    this.lateRanges.push({ request, revision, gap: this.response.gapAt(this.#at) });
+    return !seesOwnRevision || !this.#writes.mayChange(fields.bytes, fields);
+  }
+
+  #endRange(slice: Slice): void {
+    this.#at = this.#writer.write(this.#at, slice);
     this.#closeOp();
-    return true;
   }
 
   #beginDelete(start: number, end: number): void {
     this.#delete.read(this.#path.bytes, start, end);
     this.#kv.counts.deletes++;
     if (this.#delete.prevKv) this.#kv.counts.ranges++;
-    this.#deleter.start(this.#delete, this.#at, this.#endMax - this.response.gapBytes, writeNestedHeader);
+    this.#deleter.start(this.#delete, this.#at !== noResponse);
     this.#running = OpKind.DeleteRange;
   }
 
   #stepDelete(slice: Slice): void {
-    const isDone = this.#deleter.step(slice);
-    slice.keys -= this.#deleter.worked;
-    // The response may have been dropped since the deletion started.
-    if (this.#at !== noResponse && this.#deleter.overflowed) this.#overflow();
-    if (this.#at !== noResponse) this.#at = this.#deleter.at;
-    if (!isDone) return;
-    const chunks = this.#deleter.takeChunks();
-    if (this.#at !== noResponse) this.response.insert(this.#at, chunks);
-    this.response.keys += this.#deleter.deleted;
+    if (!this.#deleter.step(slice)) return;
+    if (this.#at !== noResponse) {
+      this.#writeHeader(this.#store.visibleRevision);
+      this.#at = this.#deleter.write(this.#at, slice);
+    }
     this.#closeOp();
   }
 
-  #executePut(): void {
-    if (this.#at === noResponse) {
-      this.#kv.put(this.#put, noResponse);
-      return;
+  #executePut(slice: Slice): void {
+    const [store, writer] = [this.#store, this.#writer];
+    const returnsPrevious = this.#at !== noResponse && this.#put.prevKv;
+    if (returnsPrevious) {
+      writer.find(this.#plan.forKey(this.#put, store.visibleRevision, putPreviousTag));
+      // A single key is found in one step.
+      writer.step(slice);
     }
-    // A put always changes the store, so the transaction gets the next revision even if nothing has changed yet.
-    const revision = this.#store.changeCount > 0 ? this.#store.visibleRevision : this.#store.visibleRevision + 1;
-    this.#writer.ensure(this.#at + nestedHeaderBytesMax);
-    this.#at = this.#kv.put(this.#put, writeNestedHeader(revision, this.#writer.bytes, this.#at));
+    this.#kv.put(this.#put, noResponse);
+    if (this.#at !== noResponse) this.#writeHeader(store.visibleRevision);
+    if (returnsPrevious) this.#at = writer.write(this.#at, slice);
   }
 
-  #writeEmptyHeader(): void {
-    this.#writer.ensure(this.#at + 2);
-    this.#writer.bytes[this.#at++] = 0x0a;
-    this.#writer.bytes[this.#at++] = 0;
+  #writeHeader(revision: number): void {
+    const { batch } = this.#writer;
+    batch.ensure(this.#at + nestedHeaderBytesMax);
+    this.#at = writeNestedHeader(revision, batch.bytes, this.#at);
+  }
+
+  /** Writes a field whose value, or length, takes one byte. */
+  #writeShortField(tag: number, value: number): void {
+    const { batch } = this.#writer;
+    batch.ensure(this.#at + 2);
+    batch.bytes[this.#at++] = tag;
+    batch.bytes[this.#at++] = value;
   }
 }

@@ -7,7 +7,7 @@ import {
   ErrWithdrawn,
   EtcdError,
 } from "../../proto/errors/index.js";
-import { EventType, rangesOf } from "../../proto/index.js";
+import { EventType } from "../../proto/index.js";
 import type {
   CampaignRequest,
   CampaignResponseInit,
@@ -23,15 +23,7 @@ import type {
 } from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { Contender, resolveLease } from "./contender.js";
-import {
-  contenderKey,
-  contendersOf,
-  createIfAbsent,
-  createRevisionOf,
-  deleteIfCreatedAt,
-  oldest,
-  putIfCreatedAt,
-} from "./requests.js";
+import { contendersOf, deleteIfCreatedAt, oldest, putIfCreatedAt } from "./requests.js";
 
 interface Announcement {
   readonly header: ResponseHeader | undefined;
@@ -42,24 +34,9 @@ interface Announcement {
 export async function campaign(client: ConcurrencyClient, request: CampaignRequest): Promise<CampaignResponseInit> {
   const { name, value } = request;
   const lease = await resolveLease(client, request.lease);
-  const key = contenderKey(name, lease);
-  const joined = await client.txn(createIfAbsent({ key, value, lease }));
-  const rev = createRevisionOf(joined);
-  const candidate = { name, key, rev, lease };
-  const contender = new Contender(client, contendersOf(name), key, rev);
-  const existing = rangesOf(joined)[0]?.kvs[0];
-  let isOutdated = existing !== undefined && Buffer.compare(existing.value, value) !== 0;
-  try {
-    if (isOutdated) await proclaim(client, { leader: candidate, value });
-    isOutdated = false;
-    await contender.untilFirst(ErrElectionSessionExpired);
-    return { header: joined.header, leader: candidate };
-  } catch (error) {
-    // The key keeps its place for a retry, unless it could win without a caller or with an outdated value.
-    const isLost = error instanceof ErrElectionNotLeader || error instanceof ErrElectionSessionExpired;
-    if (!isLost && (client.isCanceled || isOutdated)) await contender.abandon();
-    throw error;
-  }
+  const contender = new Contender(client, { name, lease, value, ErrLost: ErrElectionSessionExpired });
+  const { key, revision, joined } = await contender.acquire();
+  return { header: joined, leader: { name, key, rev: revision, lease } };
 }
 
 /** Updates the leader's value. */

@@ -7,13 +7,14 @@
  * the prefix holds the lock or is the leader. Each of the others waits for the deletion of the key just before its own.
  *
  * Thread: the caller's; in the server, the HTTP thread.
- * Invariants: all I/O goes through the client or the functions that are passed in. A contender that cancels while
- * another is ahead of it leaves no key behind. A canceled call never deletes the holder's key.
+ * Invariants: all I/O goes through the client or the functions that are passed in. A canceled call deletes its key,
+ * but never one for which another call has succeeded.
  * Errors are EtcdErrors with etcd's code and message.
  */
-export type { ConcurrencyClient } from "./client.js";
+export type { ConcurrencyClient, TxnOptions } from "./client.js";
 export { WatchEndedError } from "./contender.js";
 export { campaign, leader, leaders, observe, proclaim, resign } from "./election.js";
+export { Holders } from "./holders.js";
 export { lock, unlock } from "./lock.js";
 export { contenderKey, createIfAbsent, createRevisionOf, oldest, putIfCreatedAt, readBytesMax } from "./requests.js";
 export { awaitTurn } from "./wait.js";

@@ -1,15 +1,6 @@
 /** Builds the KV requests for locks and elections. Their keys and conditions are shared with clientv3. */
 import { prefixEnd } from "../../platform/base/index.js";
-import {
-  CompareResult,
-  createdAt,
-  deleteOp,
-  putOp,
-  rangeOp,
-  rangesOf,
-  SortOrder,
-  SortTarget,
-} from "../../proto/index.js";
+import { createdAt, deleteOp, putOp, rangeOp, rangesOf, SortOrder, SortTarget } from "../../proto/index.js";
 import type { PutRequestInit, RangeRequestInit, TxnRequestInit, TxnResponse } from "../../proto/index.js";
 
 /** Upper bound on the overhead of a range or watch request: tags, lengths and the prefix's slashes. */
@@ -66,22 +57,12 @@ export function createRevisionOf(response: TxnResponse): number {
   return rangesOf(response)[0]?.kvs[0]?.createRevision ?? 0;
 }
 
-/** Puts a value if the key is still the one created at `revision`. */
-export function putIfCreatedAt(revision: number, put: Put): TxnRequestInit {
-  return { compare: [createdAt(put.key, revision)], success: [putOp(put)] };
+/** Puts a value, and then runs `reads`, if the key is still the one created at `revision`. */
+export function putIfCreatedAt(revision: number, put: Put, ...reads: readonly RangeRequestInit[]): TxnRequestInit {
+  return { compare: [createdAt(put.key, revision)], success: [putOp(put), ...reads.map(rangeOp)] };
 }
 
 /** Deletes the key if it is still the one created at `revision`. */
 export function deleteIfCreatedAt(revision: number, key: Uint8Array): TxnRequestInit {
   return { compare: [createdAt(key, revision)], success: [deleteOp({ key })] };
-}
-
-/** Deletes the key if it is still the one created at `revision`, and `queue` contains an older key. */
-export function deleteIfWaiting(revision: number, key: Uint8Array, queue: KeyRange): TxnRequestInit {
-  // A comparison over a range holds if it holds for every key.
-  const noneIsOlder = { ...createdAt(key, revision - 1), ...queue, result: CompareResult.GREATER };
-  return {
-    compare: [noneIsOlder],
-    failure: [{ request: { case: "requestTxn", value: deleteIfCreatedAt(revision, key) } }],
-  };
 }

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { SeededPrng } from "../../platform/base/index.js";
 import { bytesOfWord, checkTable, wordOf } from "../../platform/base/table.test-support.js";
 import {
   ErrContextCanceled,
@@ -12,9 +13,9 @@ import {
   ErrMutexSessionExpired,
   ErrNoSpace,
   ErrWithdrawn,
+  EtcdError,
 } from "../../proto/errors/index.js";
 import {
-  CompareResult,
   EventType,
   newKeyValue,
   newLeaseGrantResponse,
@@ -25,6 +26,7 @@ import {
 import type * as Proto from "../../proto/index.js";
 import type { ConcurrencyClient } from "./client.js";
 import { campaign, leader, observe, proclaim, resign } from "./election.js";
+import { Holders } from "./holders.js";
 import { lock, unlock } from "./lock.js";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
@@ -40,6 +42,7 @@ function covers({ key, rangeEnd }: Pick<Proto.RangeRequestInit, "key" | "rangeEn
 /** A store with one caller. */
 class Store implements ConcurrencyClient {
   isCanceled = false;
+  readonly holders = new Holders();
   revision = 1;
   transactions = 0;
   readonly grants: unknown[] = [];
@@ -99,12 +102,9 @@ class Store implements ConcurrencyClient {
     return this.#txn(request);
   }
 
-  #holds(compare: Proto.CompareInit): boolean {
-    const revisions = [...this.kvs.values()].filter((kv) => covers(compare, kv)).map((kv) => kv.createRevision);
-    const operand = Number(compare.targetUnion?.value);
-    return (revisions.length > 0 ? revisions : [0]).every((revision) =>
-      compare.result === CompareResult.GREATER ? revision > operand : revision === operand,
-    );
+  #holds({ key, targetUnion }: Proto.CompareInit): boolean {
+    const field = targetUnion?.case === "modRevision" ? "modRevision" : "createRevision";
+    return (this.kvs.get(text(key))?.[field] ?? 0) === Number(targetUnion?.value);
   }
 
   #txn({ compare = [], success, failure }: Proto.TxnRequestInit): Proto.TxnResponse {
@@ -112,10 +112,11 @@ class Store implements ConcurrencyClient {
     const responses = ((succeeded ? success : failure) ?? []).map(({ request }): Proto.ResponseOp => {
       if (request?.case === "requestRange")
         return { response: { case: "responseRange", value: this.#range(request.value) } };
-      if (request?.case === "requestPut")
-        this.put(text(request.value.key), text(request.value.value), request.value.lease);
+      if (request?.case === "requestPut") {
+        const { key, value, lease, ignoreValue } = request.value;
+        this.put(text(key), text(ignoreValue === true ? this.kvs.get(text(key))!.value : value), lease);
+      }
       if (request?.case === "requestDeleteRange") this.delete(text(request.value.key));
-      if (request?.case === "requestTxn") this.#txn(request.value);
       return { response: undefined };
     });
     return { header: this.#header, succeeded, responses };
@@ -174,8 +175,8 @@ function storeWith(...keys: string[]): Store {
 const settle = (): Promise<void> => setImmediate();
 
 const calls = {
-  Lock: (store: Store) => lock(store, { name, lease: 7n }),
-  Campaign: (store: Store, value = "v") => campaign(store, { name, lease: 7n, value: bytes(value) }),
+  Lock: (store: ConcurrencyClient) => lock(store, { name, lease: 7n }),
+  Campaign: (store: ConcurrencyClient, value = "v") => campaign(store, { name, lease: 7n, value: bytes(value) }),
 };
 
 test("a free lock costs one transaction, and lease 0 is replaced by a new lease of 60 s", async () => {
@@ -187,12 +188,54 @@ test("a free lock costs one transaction, and lease 0 is replaced by a new lease 
   assert.deepEqual(store.keys, ["a", "a0"]);
 });
 
-test("a holder that locks again keeps the lock, even if that call is canceled", async () => {
-  const store = storeWith("a/7", "a/8");
-  store.cancel();
-  assert.equal((await calls.Lock(store)).header?.revision, 3);
-  assert.deepEqual(store.keys, ["a/7", "a/8"]);
-});
+/** A call from another member, whose transactions take effect and return only when the test lets them. */
+class SteppedCall implements ConcurrencyClient {
+  isCanceled = false;
+  hasSucceeded = false;
+  /** Continues the call. Undefined if it waits for a predecessor or has ended. */
+  step: (() => void) | undefined;
+  readonly #store: Store;
+  #onCancel = (): void => {};
+
+  constructor(store: Store, call: (client: ConcurrencyClient) => Promise<unknown>) {
+    this.#store = store;
+    call(this).then(
+      () => (this.hasSucceeded = true),
+      (error: unknown) => assert.ok(error instanceof EtcdError),
+    );
+  }
+
+  range = (): never => assert.fail("unexpected call");
+  deleteRange = (): never => assert.fail("unexpected call");
+  grantLease = (): never => assert.fail("unexpected call");
+
+  cancel(): void {
+    this.isCanceled = true;
+    this.#onCancel();
+  }
+
+  async txn(request: Proto.TxnRequestInit): Promise<Proto.TxnResponse> {
+    await this.#pause();
+    const response = await this.#store.txn(request);
+    await this.#pause();
+    return response;
+  }
+
+  async *watch(request: Proto.WatchCreateRequestInit): AsyncGenerator<Proto.WatchResponse> {
+    const canceled = new Promise<null>((resolve) => (this.#onCancel = () => resolve(null)));
+    const responses = this.#store.watch(request);
+    for (;;) {
+      const next = this.isCanceled ? null : await Promise.race([responses.next(), canceled]);
+      if (next === null) throw new ErrContextCanceled();
+      yield next.value as Proto.WatchResponse;
+    }
+  }
+
+  async #pause(): Promise<void> {
+    await new Promise<void>((resolve) => (this.step = resolve));
+    this.step = undefined;
+  }
+}
 
 for (const [title, call] of Object.entries(calls)) {
   const isLock = title === "Lock";
@@ -253,26 +296,78 @@ for (const [title, call] of Object.entries(calls)) {
     assert.deepEqual(store.keys, ["a/1"]);
   });
 
-  test(`${title} keeps its key if the caller cancels during the read that shows its turn`, async () => {
+  test(`${title} deletes its key if the caller cancels while it takes a free lock`, async () => {
+    const store = new Store();
+    store.beforeTxn = () => store.cancel();
+    await assert.rejects(call(store), ErrContextCanceled);
+    assert.deepEqual(store.keys, []);
+  });
+
+  test(`${title} deletes its key if the caller cancels during the read that shows its turn`, async () => {
     const store = storeWith("a/1");
     store.beforeTxn = (count) => {
       if (count !== 2) return;
       store.delete("a/1");
       store.cancel();
     };
-    await call(store);
-    assert.deepEqual(store.keys, ["a/7"]);
+    await assert.rejects(call(store), ErrContextCanceled);
+    assert.deepEqual(store.keys, []);
   });
 
-  test(`${title} keeps a key that becomes the oldest before the cleanup of a canceled call`, async () => {
-    const store = storeWith("a/1");
-    const waiting = call(store);
-    await settle();
-    store.put("a/8");
-    store.beforeTxn = () => store.delete("a/1");
+  test(`${title} deletes a key that becomes the oldest after the caller has canceled`, async () => {
+    for (const store of [storeWith("a/1"), storeWith("a/1", "a/7")]) {
+      const waiting = call(store);
+      await settle();
+      store.put("a/8");
+      store.beforeTxn = () => store.delete("a/1");
+      store.cancel();
+      await assert.rejects(waiting, ErrContextCanceled);
+      assert.deepEqual(store.keys, ["a/8"]);
+    }
+  });
+
+  test(`${title} by the holder writes nothing, and keeps the key even if it is canceled`, async () => {
+    const store = new Store();
+    await call(store);
+    await call(store);
     store.cancel();
-    await assert.rejects(waiting, ErrContextCanceled);
-    assert.deepEqual([store.keys, store.transactions], [["a/7", "a/8"], 3]);
+    await assert.rejects(call(store), ErrContextCanceled);
+    assert.deepEqual([store.keys, store.revision], [["a/7"], 2]);
+  });
+
+  test(`${title} keeps the key exactly if one of two overlapping calls succeeds, in any order of events`, async () => {
+    for (let seed = 1; seed <= 2000; seed++) {
+      const prng = new SeededPrng(seed);
+      const store = prng.below(3) === 0 ? new Store() : storeWith("a/1");
+      const [first, retry] = [new SteppedCall(store, call), new SteppedCall(store, call)];
+      const events = [() => first.cancel(), () => store.delete("a/1")];
+      for (;;) {
+        const steps = [first.step, retry.step].filter((step) => step !== undefined);
+        if (steps.length + events.length === 0) break;
+        if (steps.length === 0 || (events.length > 0 && prng.below(4) === 0))
+          events.splice(prng.below(events.length), 1)[0]!();
+        else steps[prng.below(steps.length)]!();
+        await settle();
+      }
+      assert.deepEqual(store.keys, first.hasSucceeded || retry.hasSucceeded ? ["a/7"] : [], `seed ${seed}`);
+    }
+  });
+
+  test(`${title} succeeds on a retry, however late the canceled call deletes its key`, async () => {
+    for (let delay = 0; delay < 8; delay++) {
+      const store = new Store();
+      const first = new SteppedCall(store, call);
+      const step = async (stepped: SteppedCall, count: number): Promise<void> => {
+        for (let i = 0; i < count; i++) await settle().then(() => stepped.step?.());
+      };
+      first.cancel();
+      await step(first, 2);
+      const retry = new SteppedCall(store, call);
+      await step(retry, delay);
+      await step(first, 2);
+      await step(retry, 8);
+      assert.deepEqual([retry.hasSucceeded, store.keys], [true, ["a/7"]]);
+    }
   });
 
   test(`${title} leaves a new key of the same name alone if the caller cancels`, async () => {
@@ -296,24 +391,17 @@ for (const [title, call] of Object.entries(calls)) {
     assert.equal(store.transactions, 3);
   });
 
-  test(`${title} keeps its key if the member withdraws`, async () => {
-    const store = storeWith("a/1");
-    store.endWatch(new ErrWithdrawn());
-    await assert.rejects(call(store), ErrWithdrawn);
-    assert.deepEqual(store.keys, ["a/1", "a/7"]);
-  });
-
-  test(`${title} fails if its watch ends, and ${isLock ? "deletes" : "keeps"} its key`, async () => {
+  test(`${title} fails if its watch ends, and deletes its key`, async () => {
     for (const [end, message] of [
       [{ canceled: true, cancelReason: "permission denied" }, "permission denied"],
       [{ canceled: true }, ErrFutureRevision.message],
       ["close", "lost watcher waiting for delete"],
-      [new ErrNoSpace(), ErrNoSpace.message],
+      [new ErrWithdrawn(), ErrWithdrawn.message],
     ] as const) {
       const store = storeWith("a/1");
       store.endWatch(end);
       await assert.rejects(call(store), { message });
-      assert.deepEqual([store.keys, store.watched], [isLock ? ["a/1"] : ["a/1", "a/7"], []]);
+      assert.deepEqual([store.keys, store.watched], [["a/1"], []]);
     }
   });
 }
@@ -331,7 +419,7 @@ test("campaigns without a rival have the results in the table", async () => {
   assert.deepEqual(store.grants, [60]);
 });
 
-test("a campaign that fails at once, or while it waits, keeps an existing key", async () => {
+test("a campaign that fails before it has written an existing key keeps that key", async () => {
   for (const failing of [1, 2]) {
     const store = storeWith("a/1", "a/7");
     store.beforeTxn = (count) => {
@@ -342,43 +430,18 @@ test("a campaign that fails at once, or while it waits, keeps an existing key", 
   }
 });
 
-test("a canceled campaign keeps the leader's key, which a retry may hold", async () => {
-  for (const store of [storeWith(), storeWith("a/7")]) {
-    store.cancel();
-    await assert.rejects(calls.Campaign(store), ErrContextCanceled);
-    assert.deepEqual(store.keys, ["a/7"]);
-  }
-});
-
-test("a repeated campaign keeps its place, and writes only a new value, before it waits", async () => {
+test("a repeated campaign keeps its place, and writes its value before it waits", async () => {
   const store = storeWith("a/1");
   const campaigns = [];
   for (const value of ["one", "one", "two"]) {
     campaigns.push(calls.Campaign(store, value));
     await settle();
   }
-  assert.deepEqual([store.revision, text(store.kvs.get("a/7")!.value)], [4, "two"]);
+  assert.deepEqual([store.revision, text(store.kvs.get("a/7")!.value)], [5, "two"]);
   store.delete("a/1");
   for (const response of await Promise.all(campaigns))
-    assert.deepEqual([response.header?.revision, response.leader], [3, { name, key: bytes("a/7"), rev: 3, lease: 7n }]);
-});
-
-test("a campaign that cannot replace its value deletes its key, unless the key is a new one", async () => {
-  const full = storeWith("a/7");
-  full.beforeTxn = (count) => {
-    if (count === 2) throw new ErrNoSpace();
-  };
-  await assert.rejects(calls.Campaign(full), ErrNoSpace);
-  assert.deepEqual(full.keys, []);
-
-  const replaced = storeWith("a/7");
-  replaced.beforeTxn = (count) => {
-    if (count !== 2) return;
-    replaced.delete("a/7");
-    replaced.put("a/7");
-  };
-  await assert.rejects(calls.Campaign(replaced), ErrElectionNotLeader);
-  assert.deepEqual(replaced.keys, ["a/7"]);
+    assert.deepEqual(response.leader, { name, key: bytes("a/7"), rev: 3, lease: 7n });
+  assert.equal(text(store.kvs.get("a/7")!.value), "two");
 });
 
 test("Proclaim and Resign act only on the key that the campaign created", async () => {

@@ -28,6 +28,8 @@ interface LeaseListener {
 export interface KeptLease {
   /** Whether the lease is certain not to have expired. It checks the clock, so it is correct after a stall too. */
   isAlive(): boolean;
+  /** The `performance.now()` timestamp until which `isAlive` holds without another renewal. */
+  aliveUntilMs(): number;
   /** Stops renewing the lease, without revoking it. */
   abandon(): void;
 }
@@ -82,7 +84,11 @@ export class LeaseKeeper {
     this.#entries.add(entry);
     this.#extend(entry, sinceMs, ttlMs);
     if (renewsAtOnce) this.#renew(entry);
-    return { isAlive: () => this.#isAlive(entry), abandon: () => this.#remove(entry) };
+    return {
+      isAlive: () => this.#isAlive(entry),
+      aliveUntilMs: () => entry.aliveUntilMs,
+      abandon: () => this.#remove(entry),
+    };
   }
 
   #isAlive(entry: Entry): boolean {

@@ -45,7 +45,7 @@ export {
 export { AlarmBoard } from "./alarm-board.js";
 export { assert, AssertionError, fail } from "./assert.js";
 export { ByteSlab } from "./byte-slab.js";
-export { cgroupMemoryLimit } from "./cgroup-memory.js";
+export { cgroupCpuLimit, cgroupMemoryLimit, readIfPresent } from "./cgroup-limits.js";
 export { bufferBytes, memoryBudget, memoryLimitBytesMin, setMemoryLimit } from "./memory-budget.js";
 export { compareBytes, copyOf, isOpenEnd, latin1Of } from "./bytes.js";
 export {
@@ -61,6 +61,8 @@ export { EntryBatch, EntryType, normalEntryTypes } from "./entry-batch.js";
 export { clampToSafeInteger, parseGoDuration, parseGoInteger } from "./go-numbers.js";
 export { GrowableBuffer } from "./growable-buffer.js";
 export { parseTime, TimeError } from "./parse-time.js";
+export { shellWord } from "./shell-word.js";
+export { encodingOf } from "./text-encoding.js";
 export { goJsonString, quoteByte, quoteBytes, quoteText, runeLength } from "./go-text.js";
 export type { Environment } from "./environment.js";
 export { hashOfBytes, KeyBytes } from "./key-bytes.js";
@@ -81,6 +83,7 @@ export { lineTable, sourceLocation, sourceStack, type SourceLocation } from "./s
 export { cpuIntervalMs, profileThread, sampleHeap, type ProfileRequest, type ThreadProfile } from "./thread-profile.js";
 export {
   prestartThread,
+  checkRoomForThreads,
   heapLimits,
   leaveRemovedDirectory,
   nameThread,

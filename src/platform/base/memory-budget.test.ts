@@ -11,7 +11,8 @@ test("without a limit, every size has its full value", () => {
     backlogBytesMax: Infinity,
     keyIndexBytesMax: Infinity,
     responseBytesMax: 2 ** 31 - 1,
-    largeResponsesMax: Infinity,
+    responsesBytesMax: Infinity,
+    longReadsMax: 5,
     heapBytesMax: Infinity,
     garbageBytesMax: Infinity,
     reusedBytesMax: 4 * mib,
@@ -22,14 +23,14 @@ test("without a limit, every size has its full value", () => {
 
 test("limits are divided as docs/tuning.md says", () => {
   const row = (limitMib: number): number[] => {
-    const { bufferShare, responseBytesMax, keyIndexBytesMax, largeResponsesMax } = new MemoryBudget(limitMib * mib);
-    return [bufferShare, responseBytesMax / mib, keyIndexBytesMax / mib, largeResponsesMax];
+    const { bufferShare, responseBytesMax, keyIndexBytesMax, responsesBytesMax } = new MemoryBudget(limitMib * mib);
+    return [bufferShare, responseBytesMax / mib, keyIndexBytesMax / mib, responsesBytesMax / mib];
   };
   assert.deepEqual([256, 512, 1024, 4096].map(row), [
-    [1 / 16, 32, 32, 1],
-    [1 / 8, 96, 96, 1],
-    [1 / 4, 224, 224, 2],
-    [1, 992, 992, 2],
+    [1 / 16, 32, 32, 32],
+    [1 / 8, 96, 96, 96],
+    [1 / 4, 224, 224, 448],
+    [1, 992, 992, 1984],
   ]);
 });
 
@@ -37,8 +38,8 @@ test("the key index and concurrent responses fit every limit, and no share shrin
   let previous = new MemoryBudget(memoryLimitBytesMin);
   for (let limit = memoryLimitBytesMin; limit < 2 ** 40; limit = Math.floor(limit * 1.1)) {
     const budget = new MemoryBudget(limit);
-    assert.ok(budget.keyIndexBytesMax + budget.largeResponsesMax * budget.responseBytesMax <= 0.75 * limit, `${limit}`);
-    for (const share of ["bufferShare", "keyIndexBytesMax", "responseBytesMax", "largeResponsesMax"] as const)
+    assert.ok(budget.keyIndexBytesMax + budget.responsesBytesMax <= 0.75 * limit, `${limit}`);
+    for (const share of ["bufferShare", "keyIndexBytesMax", "responseBytesMax", "responsesBytesMax"] as const)
       assert.ok(budget[share] >= previous[share], `${share} at ${limit}`);
     previous = budget;
   }
@@ -49,6 +50,13 @@ test("all queues and buffers together take at most 80% of any limit", () => {
   for (const limitMib of [256, 1000, 4096, 65_536]) {
     const totalMib = fullMib * new MemoryBudget(limitMib * mib).bufferShare;
     assert.ok(totalMib <= 0.8 * limitMib, `${totalMib} of ${limitMib} MiB`);
+  }
+});
+
+test("a peer stream holds the backlog that Raft allows", () => {
+  for (const limitMib of [256, 1000, 4000]) {
+    const { bufferShare, backlogBytesMax } = new MemoryBudget(limitMib * mib);
+    assert.ok(fullBufferMib.peerStream * mib * bufferShare >= backlogBytesMax, `${limitMib} MiB`);
   }
 });
 

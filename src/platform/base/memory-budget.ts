@@ -1,7 +1,8 @@
 /**
  * Divides a member's memory limit among its heaps, buffers, responses and key index (docs/tuning.md#memory-limits).
  *
- * Each queue or buffer has a row in `fullBufferMib`, and gets its size from `bufferBytes`:
+ * Each queue or buffer has a row in `fullBufferMib`. The edge scales its own by `bufferShare`, in
+ * native/core/src/edge/calls/limits.rs. The others get their size from `bufferBytes`:
  *
  *   const bytesMax = bufferBytes("writeQueue");
  *
@@ -28,10 +29,11 @@ const grpcMessageBytesMax = 2 ** 31 - 1;
 export const fullBufferMib = {
   // Calls that have not been proposed or served yet.
   edgeCalls: 64,
+  edgeHttpRequests: 64,
   connectionWindow: 16,
   writeQueue: 256,
   heldCalls: 64,
-  handedOverCalls: 256,
+  handedOverCalls: 192,
   callsBeforeApplyMailbox: 64,
   writesInCheck: 16,
   readsBeforeReadIndex: 64,
@@ -42,6 +44,7 @@ export const fullBufferMib = {
   leaderlessProposals: 64,
   heldPeerProposals: 64,
   resendableProposals: 64,
+  peerStream: 64,
   applyingEntries: 64,
   unappliedEntries: 256,
   raftLog: 256,
@@ -56,8 +59,10 @@ export const fullBufferMib = {
   rebuildPool: 64,
   // Responses that clients have not read. Several of these limits count the same responses.
   pendingReplies: 256,
+  lateResponses: 32,
+  sortedValues: 96,
   shortRangeResponses: 16,
-  untrackedWatchResponses: 256,
+  untrackedWatchResponses: 128,
   watchResponses: 128,
   catchUpResponses: 32,
   gatewayMailbox: 64,
@@ -78,8 +83,10 @@ export class MemoryBudget {
   readonly keyIndexBytesMax: number;
   /** Maximum size of one response, which must be complete in memory before it is sent. */
   readonly responseBytesMax: number;
-  /** Number of large responses that may be built concurrently. */
-  readonly largeResponsesMax: number;
+  /** Total size of the large responses that may be built concurrently. */
+  readonly responsesBytesMax: number;
+  /** Number of long reads in progress. Each holds references to all its records, which is less than the key index. */
+  readonly longReadsMax: number;
   /** Maximum size of a worker thread's JavaScript heap. Infinity leaves it to V8. */
   readonly heapBytesMax: number;
   /** Growth of the process after which all heaps are collected. Infinity leaves it to V8. */
@@ -98,7 +105,8 @@ export class MemoryBudget {
     this.backlogBytesMax = this.bufferShare < 1 ? Math.floor(usableBytes / 64) : Infinity;
     this.keyIndexBytesMax = Math.floor(spareBytes / 4);
     this.responseBytesMax = Math.min(grpcMessageBytesMax, Math.floor(spareBytes / 4));
-    this.largeResponsesMax = isSmall ? 1 : Math.floor(spareBytes / 2 / this.responseBytesMax);
+    this.responsesBytesMax = isSmall ? this.responseBytesMax : Math.floor(spareBytes / 2);
+    this.longReadsMax = isSmall ? 1 : 5;
     this.heapBytesMax = this.bufferShare < 1 ? usableBytes / 2 : Infinity;
     this.garbageBytesMax = isSmall ? usableBytes / 16 : Infinity;
     this.reusedBytesMax = (isSmall ? 2 : 4) * mib;

@@ -1,5 +1,6 @@
 /** The seeds of randomized tests. SEED is a number, or "new" for a random one. Only this file reads it. */
 import { randomInt } from "node:crypto";
+import { isLongRun } from "./test-tier.test-support.js";
 
 /** Returns a random seed. It leaves room for consecutive seeds below 2^32. */
 export const randomSeed = (): number => randomInt(2 ** 31);
@@ -24,7 +25,7 @@ export const chooseSeed = (fixed = 1): number => givenSeed() ?? fixed;
 export const newSeed = (): number => givenSeed() ?? randomSeed();
 
 /** Returns whether a test with many seeds runs only the given one. With LONG=1, SEED is the first of them instead. */
-export const isReplay = (): boolean => givenSeed() !== undefined && process.env["LONG"] !== "1";
+export const isReplay = (): boolean => givenSeed() !== undefined && !isLongRun();
 
 /** Returns `count` consecutive seeds and those that have found bugs, or only the seed to replay. */
 export function chooseSeeds(count: number, regressions: readonly number[] = []): number[] {

@@ -1,7 +1,7 @@
 /**
  * The two tiers of tests (docs/internals/testing.md). `npm test` runs the basic tier, which needs only Node, Rust
- * and this repository; `npm run test:extended` runs the rest. The runner sets TEST_TIER. Without it, as under
- * `node --test`, the tests of both tiers run.
+ * and this repository; `npm run test:extended` runs the rest. The runner sets TEST_TIER. Without it, as
+ * when files are named by path, the tests of both tiers run.
  */
 import { test as nodeTest } from "node:test";
 
@@ -23,6 +23,12 @@ export const test = registerIn("basic");
 
 /** Registers a test of the extended tier. */
 export const extendedTest = registerIn("extended");
+
+/** Returns whether this run includes the long tests, and the long variants of other tests. */
+export const isLongRun = (): boolean => process.env["LONG"] === "1";
+
+/** The `skip` option that marks a test as long. */
+export const skipUnlessLong = !isLongRun() && "needs LONG=1";
 
 /** Throws in the basic tier, so that a misclassified test fails instead of building `program` or being skipped. */
 export function requireExtendedTier(program: string): void {

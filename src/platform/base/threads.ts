@@ -9,6 +9,18 @@ import {
   type WorkerOptions,
 } from "node:worker_threads";
 import { memoryBudget } from "./memory-budget.js";
+import { checkWritableMemory, writableBytesLeft } from "./writable-memory.js";
+
+/**
+ * Space for the machine code of one thread, which needs a few MiB. In Node.js 24, the default is 512 MiB, and all of
+ * it is mapped as writable.
+ */
+const codeRangeSizeMb = 64;
+/** Upper estimate of the writable memory that a new thread maps: its code range, its stack and its first heap pages. */
+const threadBytes = (codeRangeSizeMb + 64) * 2 ** 20;
+
+/** Throws unless `count` more threads can reserve their memory. V8 would abort the process instead of failing one. */
+export const checkRoomForThreads = (count: number): void => checkWritableMemory(count * threadBytes);
 
 /**
  * Resolves a worker's entry point, such as "apply/apply.worker.js": under dist/src/ when this module runs unbundled, and
@@ -26,7 +38,7 @@ export function threadFile(path: string): URL {
 export function heapLimits(): ResourceLimits {
   const { heapBytesMax } = memoryBudget();
   const oldGeneration = heapBytesMax === Infinity ? {} : { maxOldGenerationSizeMb: Math.floor(heapBytesMax / 2 ** 20) };
-  return { maxYoungGenerationSizeMb: 6, ...oldGeneration };
+  return { maxYoungGenerationSizeMb: 6, codeRangeSizeMb, ...oldGeneration };
 }
 
 /**
@@ -44,6 +56,7 @@ export function leaveRemovedDirectory(): void {
 
 /** Starts a worker thread at an entry point of `threadFile`. Throws if the system cannot create a thread. */
 export function startThread(path: string, options: WorkerOptions = {}): Worker {
+  checkRoomForThreads(1);
   leaveRemovedDirectory();
   return new Worker(threadFile(path), { ...options, resourceLimits: { ...heapLimits(), ...options.resourceLimits } });
 }
@@ -71,7 +84,7 @@ const prestarted: Map<string, WaitingThread> = ((process as unknown as Record<sy
 
 /** Starts a thread for a later `acquireThread`, so that it loads its modules while the calling thread loads its own. */
 export function prestartThread(path: string, name: string): void {
-  prestarted.set(path, newThread(path, name));
+  if (writableBytesLeft() >= threadBytes) prestarted.set(path, newThread(path, name));
 }
 
 /** Returns the prestarted thread for `path`, or starts a new one. */

@@ -78,7 +78,7 @@ test("an empty --backup-to or --audit-log disables the feature with a warning", 
 });
 
 test("unknown backup and audit keys in the file are reported, and others are not", () => {
-  for (const key of ["backup-encryption-keyfile", "audit-logs", "backup_to"])
+  for (const key of ["backup-encryption-key", "audit-logs", "backup_to"])
     assert.match(messagesOf(...fromFile(key, "/x")), new RegExp(`unknown key.*"${key}"`));
   for (const key of ["Backup-To", "something-else"]) assert.equal(messagesOf(...fromFile(key, "/x")), "");
 });

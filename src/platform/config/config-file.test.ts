@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { temporaryDirOf } from "../base/temporary-dir.test-support.js";
 import type { Config } from "./config.js";
+import { securityOptions } from "./dropped-settings.js";
+import { options } from "./options.js";
 import { config, failure, load } from "./load.test-support.js";
 import { invalidFiles } from "./invalid-configs.test-support.js";
 
@@ -103,7 +105,6 @@ describe("configuration file", () => {
     assert.equal(fromFile("peer-transport-security: {auto-tls: true}\n").peerAutoTls, true);
     assert.equal(fromFile("discovery-config: {secure: {cert: a}}\n").discoveryCert, "a");
     assert.equal(fromFile("socket-options: {reuse-port: true}\n").socketReusePort, true);
-    assert.equal(fromFile("client-transport-security:\n  auto-tls: false\ncert-file: a\n").certFile, "");
     assert.deepEqual(fromFile("log-outputs: [stderr, /dev/null]\n").logOutputs, ["stderr", "/dev/null"]);
   });
 
@@ -149,10 +150,69 @@ describe("configuration file", () => {
     );
   });
 
+  test("rejects malformed text instead of altering a value", () => {
+    const latin1 = Buffer.from("name: caf\xe9\n", "latin1");
+    assert.match(JSON.stringify(failure([`--config-file=${file(latin1)}`])), /not valid UTF-8/);
+    const loneSurrogate = Buffer.from("\ufeffname: \ud800\n", "utf16le");
+    assert.match(JSON.stringify(failure([`--config-file=${file(loneSurrogate)}`])), /not valid UTF-16LE/);
+  });
+
   test("ignores keys of flag-only options and of older versions", () => {
-    const text = "discovery-fallback: proxy\nproxy: on\nraft-read-timeout: x\nv2-deprecation: not-yet\ncert-file: a\n";
-    const { discoveryFallback, certFile } = fromFile(text);
-    assert.deepEqual([discoveryFallback, certFile], ["exit", ""]);
+    const text = "discovery-fallback: proxy\nproxy: on\nraft-read-timeout: x\nv2-deprecation: not-yet\n";
+    assert.equal(fromFile(text).discoveryFallback, "exit");
+  });
+
+  test("reads the revocation lists", () => {
+    const { clientCrlFile, peerCrlFile } = fromFile("client-crl-file: a\npeer-crl-file: b\n");
+    assert.deepEqual([clientCrlFile, peerCrlFile], ["a", "b"]);
+  });
+
+  test("rejects a security key that would have no effect, and names the right one", () => {
+    const [client, peer] = ["client-transport-security", "peer-transport-security"];
+    for (const [text, advice] of [
+      ["client-cert-auth: true", `the key client-cert-auth under ${client}`],
+      [`client-cert-auth: true\n${peer}: {client-cert-auth: true}`, `the key client-cert-auth under ${client}`],
+      ["peer-trusted-ca-file: a", `the key trusted-ca-file under ${peer}`],
+      ["allowed-cn: [a]", `the key allowed-cn under ${client}`],
+      ["crl-file: a", "the top-level key client-crl-file"],
+      ["auth_root_password_file: a", "the top-level key auth-root-password-file"],
+      ["backupEncryptionKeyFile: a", "the top-level key backup-encryption-key-file"],
+      ["discovery-cacert: a", "the key cacert under secure under discovery-config"],
+      [`${peer}: {crl-file: a}`, "the top-level key peer-crl-file"],
+      [`${peer}: {peer-cert-allowed-cn: a}`, `the key allowed-cn under ${peer}`],
+      [`${client}: {ca-file: a}`, `the key trusted-ca-file under ${client}`],
+      [`${client}: {tls-min-version: TLS1.3}`, "the top-level key tls-min-version"],
+      [`${client}: {client-cert-auht: true}`, "is not a TLS setting"],
+      [`${client}: {client-cert-auth: true}\n${client}: {cert-file: a}`, `the key client-cert-auth under ${client}`],
+      ["client_transport_security: {trusted-ca-file: a}", `the key trusted-ca-file under ${client}`],
+    ] as const)
+      assert.ok(errorFor(text).endsWith(advice), `${text}: ${errorFor(text)}`);
+  });
+
+  test("rejects every security flag and variable that the file would override", () => {
+    const path = file("name: a\n");
+    for (const name of securityOptions) {
+      const { isBoolean, default: usual } = options[name];
+      const value = isBoolean
+        ? String(!usual)
+        : name === "cors"
+          ? "http://a:1"
+          : name === "backup-s3-sse"
+            ? "AES256"
+            : "7";
+      const variable = `ETCD_${name.toUpperCase().replaceAll("-", "_")}`;
+      assert.ok(failure(["--config-file", path, `--${name}=${value}`])[1].startsWith(`--${name} has no effect`), name);
+      assert.ok(
+        failure(["--config-file", path], { [variable]: value })[1].startsWith(`${variable} has no effect`),
+        name,
+      );
+    }
+  });
+
+  test("accepts a redundant or empty security setting", () => {
+    const group = "peer-transport-security: {ca-file: a, trusted-ca-file: a, peer-client-cert-auth: true, other: }";
+    const text = `${group}\nclient-cert-auth: false\ncert-file: ""\nsidecar: {cert-file: b}\n`;
+    assert.equal(fromFile(text, "--peer-trusted-ca-file=a", "--auth-token=simple").peerTrustedCaFile, "a");
   });
 
   test("an empty string selects the default for lists and choices", () => {
@@ -160,7 +220,7 @@ describe("configuration file", () => {
       .map((key) => `${key}: ""\n`)
       .join("");
     const { cors, hostWhitelist, initialClusterState, listenPeerUrls } = fromFile(text);
-    assert.deepEqual([cors, hostWhitelist, initialClusterState], [["*"], ["*"], "new"]);
+    assert.deepEqual([cors, hostWhitelist, initialClusterState], [[], ["*"], "new"]);
     assert.equal(listenPeerUrls[0]?.text, "http://localhost:2380");
   });
 });

@@ -1,11 +1,13 @@
 /**
  * Reads the configuration file as etcd does. The format is YAML 1.1, which includes JSON. Keys are flag names, matched
- * case-insensitively, and some are nested in groups. Types are strict, and unknown keys are ignored.
+ * case-insensitively, and some are nested in groups. Types are strict, and unknown keys are ignored, unless they
+ * are security settings.
  */
 import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import { openErrorText } from "../base/index.js";
 import { ConfigError } from "./config.js";
+import { rejectIgnoredKeys } from "./dropped-settings.js";
 import { readYaml, YamlError, type YamlDocument } from "./go-yaml.js";
 import { OptionValueError } from "./option-value-error.js";
 import { settings, type SettingName } from "./renamed-options.js";
@@ -19,13 +21,16 @@ interface ConfigFile {
 
 /** Reads the file's option values. Throws ConfigError. */
 export function readConfigFile(path: string): ConfigFile {
-  const { root, occurrences } = readDocument(path);
+  const { root, entries } = readDocument(path);
   const given = new Map<SettingName, unknown>();
   for (const [name, { yaml = [name], fromYaml, merge }] of settings) {
     if (yaml.length === 0) continue;
     try {
       const value = yaml.reduce(property, root);
-      const repeated = merge === undefined ? [] : occurrences(name).filter((each) => each !== null);
+      const repeated =
+        merge === undefined
+          ? []
+          : entries.flatMap(([key, each]) => (key.toLowerCase() === name && each !== null ? [each] : []));
       if (merge !== undefined && repeated.length > 0) given.set(name, repeated.map(fromYaml).reduce(merge));
       else if (value !== null) given.set(name, fromYaml(value));
     } catch (error) {
@@ -33,6 +38,8 @@ export function readConfigFile(path: string): ConfigFile {
       throw new ConfigError(`${name} in ${path}: ${error.message}`);
     }
   }
+  // Only `root` has the keys that a YAML merge key adds.
+  rejectIgnoredKeys(path, [...entries, ...Object.entries(root ?? {})], given);
   const keys = Object.keys(root ?? {});
   return { given, keys, nullKeys: keys.map((key) => key.toLowerCase()).filter((key) => property(root, key) === null) };
 }

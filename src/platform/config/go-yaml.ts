@@ -4,9 +4,9 @@
  */
 import { createRequire } from "node:module";
 import type * as Yaml from "yaml";
-import { parseGoInteger, runeLength } from "../base/index.js";
+import { encodingOf, parseGoInteger } from "../base/index.js";
 
-/** The input is not valid YAML. The message is go-yaml's, without its "yaml: " prefix. */
+/** The input is not valid YAML. The message lacks go-yaml's "yaml: " prefix. */
 export class YamlError extends Error {
   override readonly name = "YamlError";
 }
@@ -14,10 +14,8 @@ export class YamlError extends Error {
 export interface YamlDocument {
   /** The document's contents, or null if the file is empty. A repeated key has its last value. */
   readonly root: unknown;
-  /**
-   * Returns the value of each occurrence of a top-level key. `key` must be lowercase and is matched case-insensitively.
-   */
-  readonly occurrences: (key: string) => readonly unknown[];
+  /** The top-level keys and their values, including duplicates. */
+  readonly entries: readonly (readonly [key: string, value: unknown])[];
 }
 
 /** Reads the first document. Throws YamlError. */
@@ -42,11 +40,8 @@ export function readYaml(bytes: Uint8Array): YamlDocument {
   const [error] = document.errors;
   if (error !== undefined) throw new YamlError(`line ${lineCounter.linePos(error.pos[0]).line}: ${error.message}`);
   const pairs = isMap(document.contents) ? document.contents.items : [];
-  const occurrences = (key: string): unknown[] =>
-    pairs
-      .filter((pair) => String(pair.key).toLowerCase() === key)
-      .map(({ value }): unknown => (isNode(value) ? value.toJS(document) : null));
-  return { root: document.toJS(), occurrences };
+  const entries = pairs.map(({ key, value }) => [String(key), isNode(value) ? value.toJS(document) : null] as const);
+  return { root: document.toJS(), entries };
 }
 
 const scalarTags: Yaml.ScalarTag[] = [
@@ -71,48 +66,18 @@ function numberOrString(text: string): bigint | number | string {
   return Number.isInteger(number) ? BigInt(number) : number;
 }
 
-/** The text before the first encoding error, and that error's message if there is one. */
-type Decoded = readonly [text: string, defect?: string | undefined];
-
 /** Matches a character outside YAML's printable set. */
 const unprintable = /[^\t\n\r\x20-\x7e\x85\xa0-\ufffd\u{10000}-\u{10ffff}]/u;
 
-/** Returns the text of a file. Throws YamlError for its earliest defect. */
+/** Returns the text of a file. Throws YamlError. */
 function decode(bytes: Uint8Array): string {
-  const file = Buffer.from(bytes);
-  const mark = file.toString("hex", 0, 2);
-  const [text, defect] = mark === "fffe" || mark === "feff" ? decodeUtf16(file) : decodeUtf8(file);
+  const decoder = new TextDecoder(encodingOf(bytes), { fatal: true });
+  let text: string;
+  try {
+    text = decoder.decode(bytes);
+  } catch {
+    throw new YamlError(`the file is not valid ${decoder.encoding.toUpperCase()}`);
+  }
   if (unprintable.test(text)) throw new YamlError("control characters are not allowed");
-  if (defect !== undefined) throw new YamlError(defect);
   return text;
-}
-
-/** Decodes a file that starts with a byte order mark. May modify `file`. */
-function decodeUtf16(file: Buffer): Decoded {
-  const isOdd = file.length % 2 === 1;
-  const units = file.subarray(2, isOdd ? -1 : undefined);
-  const text = (file[0] === 0xfe ? units.swap16() : units).toString("utf16le");
-  const unpaired = text.search(/\p{Surrogate}/u);
-  if (unpaired === -1) return [text, isOdd ? "incomplete UTF-16 character" : undefined];
-  const before = text.slice(0, unpaired);
-  if (text.charCodeAt(unpaired) >= 0xdc00) return [before, "unexpected low surrogate area"];
-  return [before, unpaired === text.length - 1 ? "incomplete UTF-16 surrogate pair" : "expected low surrogate area"];
-}
-
-function decodeUtf8(file: Buffer): Decoded {
-  let end = 0;
-  while (end < file.length && runeLength(file, end) > 0) end += runeLength(file, end);
-  return [file.toString("utf8", 0, end), end < file.length ? utf8Defect(file.subarray(end)) : undefined];
-}
-
-/** Returns why `bytes` do not start with a UTF-8 character. */
-function utf8Defect(bytes: Buffer): string {
-  const first = bytes[0]!;
-  // The number of leading one bits announces the length.
-  const length = Math.clz32(~(first << 24));
-  if (length < 2 || length > 4) return "invalid leading UTF-8 octet";
-  if (bytes.length < length) return "incomplete UTF-8 octet sequence";
-  if (bytes.subarray(1, length).some((byte) => byte >> 6 !== 0b10)) return "invalid trailing UTF-8 octet";
-  // The sequence has the right shape, so its value is wrong, and the first byte tells in which way.
-  return first === 0xed || first >= 0xf4 ? "invalid Unicode character" : "invalid length of a UTF-8 sequence";
 }

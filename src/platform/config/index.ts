@@ -30,6 +30,6 @@ export { logRotation, readRotation } from "./log-rotation.js";
 export { memberAddress } from "./member-address.js";
 export { requestRates, type RequestRate } from "./request-rates.js";
 export { UsageError } from "./flag-syntax.js";
-export { loadConfig, LoadError } from "./load.js";
+export { loadConfig, LoadError, withoutSecrets } from "./load.js";
 export type { ConfigWarning } from "./ignored-settings.js";
 export { options, type OptionName } from "./options.js";

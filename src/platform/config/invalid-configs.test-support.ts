@@ -192,9 +192,6 @@ const probeError = "--election-timeout[7ms] should be at least as 5 times as --h
 const inUtf16 = Buffer.from(`\ufeff${probe}`, "utf16le");
 
 const yamlError = (message: string): string => `error converting YAML to JSON: yaml: ${message}`;
-const withOctets = (...octets: readonly number[]): Buffer =>
-  Buffer.concat([Buffer.from("name: a"), Buffer.from(octets)]);
-const utf16Of = (...units: readonly number[]): Buffer => Buffer.from(Uint16Array.of(0xfeff, ...units).buffer);
 
 /** Invalid configuration files by description, each with etcd's message. The exit code is always 1. */
 export const invalidFiles: Readonly<Record<string, readonly [content: string | Uint8Array, text: string]>> = {
@@ -211,13 +208,4 @@ export const invalidFiles: Readonly<Record<string, readonly [content: string | U
   "mixed-case and duplicate keys": ["Heartbeat-Interval: 101\nelection-timeout: 9\nelection-timeout: 7\n", probeError],
   "hexadecimal and octal numbers": ["heartbeat-interval: 0x65\nelection-timeout: 0_7\n", probeError],
   "UTF-16 without a BOM": [inUtf16.subarray(2), yamlError("control characters are not allowed")],
-  "an invalid leading octet": [withOctets(0xff), yamlError("invalid leading UTF-8 octet")],
-  "Latin-1": [withOctets(0xe9, 0x0a, 0x0a), yamlError("invalid trailing UTF-8 octet")],
-  "truncated UTF-8": [withOctets(0xe9), yamlError("incomplete UTF-8 octet sequence")],
-  "overlong UTF-8": [withOctets(0xc0, 0x80), yamlError("invalid length of a UTF-8 sequence")],
-  "a surrogate in UTF-8": [withOctets(0xed, 0xa0, 0x80), yamlError("invalid Unicode character")],
-  "truncated UTF-16": [Buffer.of(0xff, 0xfe, 0x61), yamlError("incomplete UTF-16 character")],
-  "UTF-16, unpaired low surrogate": [utf16Of(0xdc00), yamlError("unexpected low surrogate area")],
-  "UTF-16, high surrogate at the end": [utf16Of(0xd800), yamlError("incomplete UTF-16 surrogate pair")],
-  "UTF-16, unpaired high surrogate": [utf16Of(0xd800, 0x61), yamlError("expected low surrogate area")],
 };

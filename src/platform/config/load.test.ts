@@ -232,7 +232,7 @@ describe("environment", () => {
     assert.deepEqual(
       warnings.map(({ message, fields }) => [message, fields["environment-variable"]]),
       [
-        ["unrecognized environment variable", "ETCD_NOPE=1"],
+        ["unrecognized environment variable", "ETCD_NOPE=(not shown)"],
         ["unrecognized environment variable", "ETCD_NAME="],
       ],
     );

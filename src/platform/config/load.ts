@@ -8,6 +8,7 @@ import { advertiseDefaultHost } from "./advertise.js";
 import { checkBackupSettings, emptySafeguards, unknownKeyWarnings } from "./backup-settings.js";
 import { ConfigError, makeConfig, type Config } from "./config.js";
 import { readConfigFile } from "./config-file.js";
+import { rejectOverridden, securityOptions } from "./dropped-settings.js";
 import { hasFeature } from "./feature-gates.js";
 import { readCommandLine, UsageError, type CommandLine, type FlagKind } from "./flag-syntax.js";
 import { extensionFlagNames } from "./help.js";
@@ -37,6 +38,20 @@ function variableOf(name: string): string {
   return `ETCD_${name.toUpperCase().replaceAll("-", "_")}`;
 }
 
+const hidden = "(not shown)";
+
+/** Returns a valid command line with the values of secret options hidden. */
+export function withoutSecrets(args: readonly string[]): string[] {
+  const secretFlag = (arg = ""): string | undefined => {
+    const [flag, name = ""] = /^--?([^=]+)=?/.exec(arg) ?? [];
+    return isSetting(name) && settings.get(name)!.secret === true ? flag : undefined;
+  };
+  return args.map((arg, i) => {
+    if (secretFlag(args[i - 1])?.endsWith("=") === false) return hidden;
+    return secretFlag(arg)?.endsWith("=") === true ? secretFlag(arg) + hidden : arg;
+  });
+}
+
 /**
  * Loads the configuration from the arguments (excluding node and the script) and the environment. Throws UsageError
  * (exit code 2), or LoadError or ConfigError (exit code 1).
@@ -52,6 +67,11 @@ export function loadConfig(args: readonly string[], env: Environment): LoadResul
   if (file !== undefined && file !== "") {
     warnings.push(otherFlagsIgnored(file, [...given.keys()]));
     const { given: values, keys, nullKeys } = readConfigFile(file);
+    for (const name of securityOptions) {
+      const variable = variableOf(name);
+      if (given.has(name)) rejectOverridden(`--${name}`, name, given.get(name), values);
+      if (env[variable]) rejectOverridden(variable, name, readVariable(name, variable, env[variable]), values);
+    }
     warnings.push(...unknownKeyWarnings(file, keys));
     return finishLoading(values, env, warnings, (name) => nullKeys.includes(name));
   }
@@ -186,14 +206,15 @@ function readEnvironment(env: Environment, given: Map<SettingName, unknown>, war
     warnings.push({
       level: "info",
       message: "recognized and used environment variable",
-      fields: { "variable-name": variable, "variable-value": secret === true ? "(not shown)" : value },
+      fields: { "variable-name": variable, "variable-value": secret === true ? hidden : value },
     });
   }
   for (const [variable, value] of Object.entries(env)) {
     if (variable.startsWith("ETCD_") && !known.has(variable) && !bitnamiPasswords.includes(variable)) {
       warnings.push({
         message: "unrecognized environment variable",
-        fields: { "environment-variable": `${variable}=${value}` },
+        // It may be a password that is meant for another program.
+        fields: { "environment-variable": `${variable}=${value && hidden}` },
       });
     }
   }

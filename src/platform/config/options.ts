@@ -483,7 +483,6 @@ export const options = {
   }),
   "client-crl-file": text({
     section: "security",
-    yaml: [],
     default: "",
     help: "Certificate revocation list for client certificates, in DER or PEM format.",
   }),
@@ -555,7 +554,6 @@ export const options = {
   }),
   "peer-crl-file": text({
     section: "security",
-    yaml: [],
     default: "",
     help: "Certificate revocation list for peer certificates, in DER or PEM format.",
   }),
@@ -599,8 +597,8 @@ export const options = {
   }),
   cors: origins({
     section: "security",
-    default: ["*"],
-    help: "Web origins whose pages may call this member from a browser (CORS), separated by commas. * allows any origin.",
+    default: [],
+    help: "Web origins whose pages may call this member from a browser (CORS), separated by commas. * allows any origin. API requests from other origins are rejected.",
   }),
   "host-whitelist": set({
     section: "security",
@@ -645,6 +643,11 @@ export const options = {
     section: "monitoring",
     default: true,
     help: "Estimate the load of each client and key prefix, for etcdctl top, doctor and console. (etcd-ts extension)",
+  }),
+  "metrics-key-names": boolean({
+    section: "monitoring",
+    default: false,
+    help: "Label metrics with key prefixes, and with the users of rate limits. Anyone who can read /metrics then sees them, without credentials. (etcd-ts extension)",
   }),
   metrics: text({
     section: "monitoring",
@@ -778,12 +781,12 @@ export const options = {
     section: "features",
     go: "int64",
     default: 0,
-    help: "Number of old revisions that a compaction deletes before it pauses for other work. 0 means 1000.",
+    help: "Number of records that a compaction reads between two pauses. 0 means 1000 if --compaction-sleep-interval is set. If neither is set, the pace follows the latency of requests.",
   }),
   "compaction-sleep-interval": duration({
     section: "features",
     default: 0,
-    help: "Pause between compaction batches. 0 means 10ms.",
+    help: "Pause between compaction batches. 0 means 10ms if --compaction-batch-limit is set.",
   }),
   "watch-progress-notify-interval": duration({
     section: "features",
@@ -815,12 +818,12 @@ export const options = {
   "force-new-cluster": boolean({
     section: "unsafe",
     default: false,
-    help: "Keep this member's data, but remove all other members from the cluster, so that it has a quorum alone. Stop all other members first.",
+    help: "Keep this member's data, but remove all other members from the cluster, so that it has a quorum alone. Stop all other members first. Once applied, this is ignored until the member has started without it.",
   }),
   "force-new-cluster-keep-wal": boolean({
     section: "unsafe",
     default: false,
-    help: "With --force-new-cluster, also apply the last entries of the WAL, which this member does not know to be committed and would otherwise discard. They can include writes that the cluster has acknowledged. (etcd-ts extension)",
+    help: "With --force-new-cluster, refuse to start if there is no data, or if the WAL is unusable and may hold writes that the database lacks. (etcd-ts extension)",
   }),
   "discard-v2-data": boolean({
     section: "unsafe",

@@ -62,6 +62,11 @@ export const definitions = {
     isExtension: true,
     help: "1 if this member is the leader and its backup location holds a backup series that this cluster cannot continue, such as one of another lineage, 0 otherwise.",
   },
+  etcd_backup_gaps: {
+    kind: "gauge",
+    isExtension: true,
+    help: "The number of revision ranges between the oldest and the newest state of the backup that cannot be restored. 0 if this member is not the leader.",
+  },
   etcd_backup_late: {
     kind: "gauge",
     isExtension: true,
@@ -231,7 +236,7 @@ export const definitions = {
   },
   etcd_disk_wal_fsync_duration_seconds: {
     kind: "histogram",
-    help: "Seconds that one flush of the WAL to disk takes. Every write waits for such a flush on a quorum.",
+    help: "Seconds until one write to the WAL is durable, including its flush. Every write waits for that on a quorum.",
     buckets: B14,
   },
   etcd_disk_wal_write_bytes_total: { kind: "gauge", help: "Bytes appended to the WAL since startup." },
@@ -436,7 +441,7 @@ export const definitions = {
   etcd_contained_prefix: {
     kind: "gauge",
     isExtension: true,
-    help: "1 for the key prefix under which --contain-growth rejects puts.",
+    help: "1 while --contain-growth rejects puts under a key prefix. The label is empty without --metrics-key-names.",
     labels: ["prefix"],
   },
   etcd_contained_requests_total: {
@@ -447,13 +452,24 @@ export const definitions = {
   etcd_growing_prefix: {
     kind: "gauge",
     isExtension: true,
-    help: "1 for the key prefix that holds most of the newest data, while 80% to 100% of the quota is in use. Requires --contain-growth.",
+    help: "1 while one key prefix holds most of the newest data, and 80% to 100% of the quota is in use. Requires --contain-growth. The label is empty without --metrics-key-names.",
     labels: ["prefix"],
+  },
+  etcd_key_index_bytes: { kind: "gauge", isExtension: true, help: "Memory that the key index uses, in bytes." },
+  etcd_key_index_full: {
+    kind: "gauge",
+    isExtension: true,
+    help: "1 if the member rejects puts and lease grants because its key index is full.",
+  },
+  etcd_key_index_limit_bytes: {
+    kind: "gauge",
+    isExtension: true,
+    help: "Size of the key index from which the member rejects puts. Absent without a memory limit.",
   },
   etcd_largest_prefix_bytes: {
     kind: "gauge",
     isExtension: true,
-    help: "Total bytes of the current keys and values under each of the 20 largest prefixes. Requires --contain-growth.",
+    help: "Total bytes of the current keys and values under each of the 20 largest prefixes. Requires --contain-growth and --metrics-key-names.",
     labels: ["prefix"],
   },
   etcd_prefix_quota: {
@@ -636,6 +652,27 @@ export const definitions = {
     isExtension: true,
     help: "Unix time in seconds of the earliest expiry among the certificates or revocation lists in a TLS file.",
     labels: ["file"],
+  },
+  etcd_ts_cpu_cores: {
+    kind: "gauge",
+    isExtension: true,
+    help: "Number of cores that this process may run on, or the CPU limit of its control group if that is lower.",
+  },
+  etcd_ts_memory_bytes: {
+    kind: "gauge",
+    isExtension: true,
+    help: "Bytes of RAM that this process occupies, without mapped files such as the database.",
+  },
+  etcd_ts_memory_max_bytes: {
+    kind: "gauge",
+    isExtension: true,
+    help: "Value that etcd_ts_memory_bytes can reach with the host's available memory, or the limit of the control group if that is lower.",
+  },
+  etcd_ts_thread_cpu_seconds_total: {
+    kind: "counter",
+    isExtension: true,
+    help: "CPU seconds of each thread that handles every write (main, edge, wal and apply). A rate near 1 limits the write rate.",
+    labels: ["number", "thread"],
   },
   etcd_ts_shared_lock_seconds_total: {
     kind: "counter",

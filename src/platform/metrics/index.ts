@@ -11,6 +11,7 @@
  *   registry.onCollect(() => size.set(backend.sizes().total));     // reads an external value at each scrape
  *   mergeTexts([registry.text(), await apply.metrics()]);
  */
+export { addCapacityMetrics } from "./capacity-metrics.js";
 export { bucketSets, definitions, type MetricDefinition } from "./definitions.js";
 export { GrpcSeries } from "./grpc-series.js";
 export { addProcessMetrics, addressSpaceBytesMax, openFilesMax, ProcessMetrics } from "./process-metrics.js";

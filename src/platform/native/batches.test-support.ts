@@ -46,26 +46,35 @@ export function parseReplies(bytes: Uint8Array, length: number): Reply[] {
   return replies;
 }
 
-/** Reads reply batches, and turns each unary response that arrives in opaque parts into a single reply. */
+/** Reads reply batches, and turns each message that arrives in parts into a single reply. */
 export class ReplyJoiner {
   readonly #parts = new Map<number, Uint8Array[]>();
+  readonly #isUnary: (callId: number) => boolean;
+
+  /** The message of a unary call is also joined with its status. */
+  constructor(isUnary: (callId: number) => boolean) {
+    this.#isUnary = isUnary;
+  }
 
   parse(bytes: Uint8Array, length: number): Reply[] {
-    return parseReplies(bytes, length)
-      .filter((reply) => !this.#keep(reply))
-      .map((reply) => this.#complete(reply));
-  }
-
-  #keep({ callId, kind, code, message }: Reply): boolean {
-    if (kind === ReplyKind.Part && code === PartCode.Summary) this.#parts.set(callId, []);
-    else this.#parts.get(callId)?.push(message);
-    return this.#parts.has(callId) && kind !== ReplyKind.End;
-  }
-
-  #complete(reply: Reply): Reply {
-    const parts = this.#parts.get(reply.callId);
-    if (!this.#parts.delete(reply.callId) || reply.code !== 0) return reply;
-    return { ...reply, kind: ReplyKind.MessageAndEnd, message: copyOf(Buffer.concat(parts!)) };
+    const joined: Reply[] = [];
+    let completed: Reply | null = null;
+    for (const reply of parseReplies(bytes, length)) {
+      const { callId, kind, code, message } = reply;
+      const parts = this.#parts.get(callId) ?? [];
+      if (kind === ReplyKind.Part) {
+        if (code === PartCode.Discard) parts.length = 0;
+        else if (code !== PartCode.Summary) parts.push(message);
+        this.#parts.set(callId, parts);
+      } else if (kind === ReplyKind.LastPart) {
+        this.#parts.delete(callId);
+        completed = { ...reply, kind: ReplyKind.Message, message: copyOf(Buffer.concat([...parts, message])) };
+        joined.push(completed);
+      } else if (kind === ReplyKind.End && code === 0 && completed?.callId === callId && this.#isUnary(callId))
+        joined[joined.indexOf(completed)] = { ...completed, kind: ReplyKind.MessageAndEnd };
+      else joined.push(reply);
+    }
+    return joined;
   }
 }
 

@@ -155,7 +155,7 @@ interface EdgeHandle {
   goOffline(): void;
   goOnline(): void;
   setTls(tls: NativeTlsConfig): void;
-  close(graceMs: number): Promise<void>;
+  close(graceMs: number, streamGraceMs: number, streamPaths: string[]): Promise<void>;
 }
 interface EdgeSettings {
   listeners: {
@@ -298,9 +298,10 @@ export class Edge {
   /**
    * Stops listening, sends GOAWAY to all clients, and waits up to `graceMs` for their calls to finish. Remaining
    * connections are then closed. The caller must keep draining and responding to calls until the promise resolves.
+   * A connection is closed after `streams.graceMs` if it is idle, or all its calls have one of the gRPC or HTTP `paths`.
    */
-  close(graceMs: number): Promise<void> {
-    return this.#native.close(graceMs);
+  close(graceMs: number, streams = { graceMs, paths: [] as string[] }): Promise<void> {
+    return this.#native.close(graceMs, streams.graceMs, streams.paths);
   }
 }
 

@@ -92,20 +92,18 @@ export { verifyPassword, hashPassword, hashPasswordSync, passwordThreadsMax } fr
 export { PeerSockets, type PeerSocket, type PeerSocketListener } from "./peer-sockets.js";
 export { RecordBuffer } from "./record-buffer.js";
 export {
-  newFramedRecords,
-  newLargeRangeResponse,
   noRecords,
   openRecordFile,
   majorPageFaults,
   RecordList,
   RecordReads,
-  type FramedRecords,
-  type LargeRangeResponse,
-  type ListOrder,
+  replyInOrder,
+  type FieldOrder,
   type ReadReport,
   type RecordFile,
   type RecordSnapshot,
   type RecordSummary,
+  type RevisionRange,
 } from "./record-reads.js";
 export { PartCode, ReplyBatchWriter, ReplyKind } from "./reply-batch.js";
 export {

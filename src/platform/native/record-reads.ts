@@ -3,10 +3,10 @@
  * threads (`native/core/src/lmdb/reads/` describes the layout). Pages of bbolt snapshot files are generated on the
  * calling thread.
  *
- *   const state = file.newest();                      // while an LMDB read transaction pins that state
- *   const response = newLargeRangeResponse(callId, order, bytesMax);
- *   list.addRef(main, sub); list.addRecord(bytes, …); // RecordList: one slice of the response, in order
- *   reads.slice(response, state, list, isLast, onRead); // RecordReads: reads the slice and sends it to the edge
+ *   const state = file.newest();                       // while an LMDB read transaction pins that state
+ *   list.addRef(main, sub); list.addRecord(bytes, …);  // RecordList: one slice of a response, in order
+ *   const parts = reads.fetchParts(state, list, tag, onRead);
+ *   parts.send(callId, code, false);                   // after onRead
  *
  * Thread: the apply thread. Generating bbolt files is for threads other than the apply and main threads.
  */
@@ -14,12 +14,21 @@ import { addon } from "./addon.js";
 import type { BboltTreeSize } from "./bbolt-tree.js";
 import { InboxBuffer } from "./inbox-buffer.js";
 import { Mailbox, mailboxPrefixBytes } from "./mailbox.js";
+import type { PartCode } from "./reply-batch.js";
 
-/** The initial CRC of a hash, and the revisions that it covers. */
-interface HashBounds {
+/** The records with main revisions in `[from, end)`. */
+export interface RevisionRange {
+  readonly from: number;
+  readonly end: number;
+  /** Whether tombstones are left out. */
+  readonly putsOnly: boolean;
+}
+
+/** See `RecordReads.checksum`. */
+interface ChecksumBounds {
   readonly crc: number;
-  readonly compactRevision: number;
-  readonly endRevision: number;
+  readonly ranges: readonly RevisionRange[];
+  readonly end: number;
 }
 
 /**
@@ -48,9 +57,16 @@ export interface RecordSnapshot {
   /** Releases the snapshot. Reads that are already in flight continue. */
   release(): void;
   /** See `RecordReads.respond`. */
-  respond(calls: Uint32Array, table: Uint32Array, bytes: Uint8Array, number: number, mailbox: number): void;
-  /** See `RecordReads.hash`. */
-  hash(bounds: HashBounds, kept: KeptRevisions, number: number, mailbox: number): void;
+  respond(
+    calls: Uint32Array,
+    table: Uint32Array,
+    bytes: Uint8Array,
+    tag: number,
+    number: number,
+    mailbox: number,
+  ): void;
+  /** See `RecordReads.checksum`. */
+  checksum(bounds: ChecksumBounds, listed: RevisionTable, number: number, mailbox: number): void;
 }
 
 /** The LMDB file, opened separately from LMDB itself. */
@@ -58,59 +74,50 @@ export interface RecordFile {
   /** Returns the records as of the last transaction, or null if they cannot be read. No commit may be in flight. */
   newest(): RecordSnapshot | null;
   /** See `RecordReads.fetch`. */
-  fetch(main: number, sub: number, number: number, mailbox: number): void;
+  fetch(revisions: Float64Array, number: number, mailbox: number): void;
   close(): void;
 }
 
-/**
- * The revisions that survive compaction, as a copy of a revision set's arrays. If there are none, a hash includes all
- * records.
- */
-interface KeptRevisions {
+/** A native copy of a revision set's arrays. */
+interface RevisionTable {
   /** Appends a copy of the set's next slots. */
   append(mains: Float64Array, subs: Uint32Array): void;
 }
 
-/** The sort order of a range response. `field` is a field number of KeyValue. Ties stay in key order. */
-export interface ListOrder {
+/** Records that a reader thread has verified and framed. They stay in native memory until they are sent. */
+/** An order of records by the bytes of the field with the tag `field`, and the number of records that are wanted. */
+export interface FieldOrder {
   readonly field: number;
   readonly isDescending: boolean;
-  /** Maximum number of records to return. */
-  readonly limit: number;
+  readonly count: number;
 }
 
-/** The response to a large range request, which the reader threads send in parts. */
-export interface LargeRangeResponse {
-  /** See `RecordReads.slice`. */
+interface FirstRecords {
+  /** See `RecordReads.rank`. */
   read(
     state: RecordSnapshot,
     table: Uint32Array,
     bytes: Uint8Array,
-    isLast: boolean,
+    order: FieldOrder,
     number: number,
     mailbox: number,
   ): void;
-  /** Sends the replies `bytes[0, length)` to the call, after the parts that have already been sent. */
-  reply(bytes: Uint8Array, length: number): void;
-  /** Cancels the response because the client is gone. Slices in flight still report their completion. */
-  cancel(): void;
+  take(): number[];
 }
 
-/** A buffer of records that a reader thread has encoded as fields of a RangeResponse. */
-export interface FramedRecords {
-  /** See `RecordReads.frame`. */
+interface FetchedParts {
+  /** See `RecordReads.fetchParts`. */
   read(
     state: RecordSnapshot,
     table: Uint32Array,
     bytes: Uint8Array,
-    bytesMax: number,
+    tag: number,
     number: number,
     mailbox: number,
   ): void;
-  length(): number;
-  /** Moves the bytes to the start of `into`, and returns the offset of the last record. */
-  copyInto(into: Uint8Array): number;
-  clear(): void;
+  /** Passes the records to the edge. They stay in order with `bulkReplyBatch` if `isBulk`, or else with `replyInOrder`. */
+  send(callId: number, code: PartCode, isBulk: boolean): void;
+  release(): void;
 }
 
 /** What remains of a record once its value has been verified. The checksum and length are of the uncompressed value. */
@@ -142,9 +149,10 @@ interface RecordVerifier {
 const native = addon as {
   RecordFile: { open(path: string, cacheBytes: number): RecordFile };
   RecordSnapshot: new () => RecordSnapshot;
-  KeptRevisions: new () => KeptRevisions;
-  LargeRangeResponse: new (callId: number, order: ListOrder | null, bytesMax: number) => LargeRangeResponse;
-  FramedRecords: new () => FramedRecords;
+  RevisionTable: new () => RevisionTable;
+  FetchedParts: new () => FetchedParts;
+  FirstRecords: new () => FirstRecords;
+  replyInOrder(bytes: Uint8Array, length: number): void;
   RecordVerifier: new () => RecordVerifier;
   majorPageFaults(): number;
 };
@@ -152,25 +160,25 @@ const native = addon as {
 /** A page fault also loads the neighboring pages, unless the file may outgrow `cacheBytes`. */
 export const openRecordFile = (path: string, cacheBytes = Infinity): RecordFile =>
   native.RecordFile.open(path, cacheBytes);
-/**
- * Creates a range response of at most `bytesMax` bytes. If `order` is null, records are sent in the order in which they
- * are listed.
- */
-export const newLargeRangeResponse = (callId: number, order: ListOrder | null, bytesMax: number): LargeRangeResponse =>
-  new native.LargeRangeResponse(callId, order, bytesMax);
-export const newFramedRecords = (): FramedRecords => new native.FramedRecords();
+/** Sends replies to one call, in order with the parts that were fetched for it. */
+export const replyInOrder = (bytes: Uint8Array, length: number): void => native.replyInOrder(bytes, length);
 /** Returns the number of major page faults on this thread. */
 export const majorPageFaults = (): number => native.majorPageFaults();
 /** A placeholder state for slices that read no records from the file. */
 export const noRecords: RecordSnapshot = new native.RecordSnapshot();
 
 const wordsPerItem = 3;
+/** Size to which the buffer for copies shrinks after a larger list. */
+const keptBytesMax = 2 << 20;
 /**
- * Markers that replace the high word of a revision. They match `RECORD` and `FIELDS` in
+ * Markers that replace the high word of a revision. They match `RECORD`, `FIELDS` and `PREFIX` in
  * native/core/src/lmdb/reads/record_refs.rs.
  */
 const recordMark = 0xffff_ffff;
 const fieldsMark = 0xffff_fffe;
+const prefixMark = 0xffff_fffd;
+/** Up to this length, a loop copies faster than `set(subarray)`. */
+const loopBytesMax = 48;
 
 /** The items of one slice of a response: references to records in the file, and inline bytes. */
 export class RecordList {
@@ -185,12 +193,10 @@ export class RecordList {
   get bytes(): Uint8Array {
     return this.#bytes.subarray(0, this.#length);
   }
-  get isEmpty(): boolean {
-    return this.#words === 0;
-  }
 
   clear(): void {
     this.#words = this.#length = 0;
+    if (this.#bytes.length > keptBytesMax) this.#bytes = new Uint8Array(keptBytesMax);
   }
 
   /** Adds a reference to the record in the file that was put at this revision. */
@@ -209,7 +215,12 @@ export class RecordList {
     this.#copy(fieldsMark, bytes, start, end);
   }
 
-  #copy(mark: number, bytes: Uint8Array, start: number, end: number): void {
+  /** Adds the first fields of a nested message with this tag, which ends with the next record. */
+  addPrefix(tag: number, bytes: Uint8Array, start: number, end: number): void {
+    this.#copy(prefixMark, bytes, start, end, tag);
+  }
+
+  #copy(mark: number, bytes: Uint8Array, start: number, end: number, tag = 0): void {
     const from = this.#length;
     this.#length += end - start;
     if (this.#length > this.#bytes.length) {
@@ -217,9 +228,9 @@ export class RecordList {
       larger.set(this.#bytes.subarray(0, from));
       this.#bytes = larger;
     }
-    if (mark === recordMark) this.#bytes.set(bytes.subarray(start, end), from);
+    if (end - start > loopBytesMax) this.#bytes.set(bytes.subarray(start, end), from);
     else for (let i = start, at = from; i < end; i++) this.#bytes[at++] = bytes[i]!;
-    this.#add(end - start, mark, 0);
+    this.#add(end - start, mark, tag);
   }
 
   #add(low: number, high: number, sub: number): void {
@@ -261,34 +272,30 @@ export class RecordReads {
   /** A verifier that is not in use. */
   #verifier: RecordVerifier | undefined;
 
-  /**
-   * Reads and sends the next slice of a response. The result is the slice's length in bytes, or Infinity if the
-   * response has become too large.
-   */
-  slice(
-    response: LargeRangeResponse,
+  /** Reads a list, and frames each record with `tag`. The result is the length of the parts, which are then complete. */
+  fetchParts(
     state: RecordSnapshot,
     { table, bytes }: RecordList,
-    isLast: boolean,
+    tag: number,
     onRead: (report: ReadReport) => void,
-  ): void {
+  ): FetchedParts {
     const mailbox = this.#openMailbox().handle;
-    response.read(state, table, bytes, isLast, this.#registerCallback(onRead), mailbox);
+    const parts = new native.FetchedParts();
+    parts.read(state, table, bytes, tag, this.#registerCallback(onRead), mailbox);
+    return parts;
   }
 
-  /**
-   * Reads records into `framed`, and starts no new record after `bytesMax` bytes. The result is the number of records
-   * read.
-   */
-  frame(
-    framed: FramedRecords,
+  /** Finds the records of a list that come first in an order. Their positions can be taken after `onRead`. */
+  rank(
     state: RecordSnapshot,
     { table, bytes }: RecordList,
-    bytesMax: number,
+    order: FieldOrder,
     onRead: (report: ReadReport) => void,
-  ): void {
+  ): FirstRecords {
     const mailbox = this.#openMailbox().handle;
-    framed.read(state, table, bytes, bytesMax, this.#registerCallback(onRead), mailbox);
+    const first = new native.FirstRecords();
+    first.read(state, table, bytes, order, this.#registerCallback(onRead), mailbox);
+    return first;
   }
 
   /**
@@ -299,16 +306,17 @@ export class RecordReads {
     calls: Uint32Array,
     state: RecordSnapshot,
     { table, bytes }: RecordList,
+    tag: number,
     onRead: (report: ReadReport) => void,
   ): void {
     const mailbox = this.#openMailbox().handle;
-    state.respond(calls, table, bytes, this.#registerCallback(onRead), mailbox);
+    state.respond(calls, table, bytes, tag, this.#registerCallback(onRead), mailbox);
   }
 
-  /** Prefetches the pages of a put's record into the page cache. The result is 1 if any of them was not cached. */
-  fetch(file: RecordFile, main: number, sub: number, onRead: (report: ReadReport) => void): void {
+  /** Prefetches records, as in `Backend.prefetchRecords`, into the page cache. The result is 1 if a page was not cached. */
+  fetch(file: RecordFile, revisions: readonly number[], onRead: (report: ReadReport) => void): void {
     const mailbox = this.#openMailbox().handle;
-    file.fetch(main, sub, this.#registerCallback(onRead), mailbox);
+    file.fetch(new Float64Array(revisions), this.#registerCallback(onRead), mailbox);
   }
 
   /** Verifies consecutive records. Resolves to none only at the end of the store. Rejects if one is corrupt or unreadable. */
@@ -332,19 +340,18 @@ export class RecordReads {
     return records;
   }
 
-  /** Creates an empty set of kept revisions for `hash`, which consumes its contents. */
-  newKept(): KeptRevisions {
-    return new native.KeptRevisions();
+  /** Creates an empty table for `checksum`, which consumes its contents. */
+  newRevisionTable(): RevisionTable {
+    return new native.RevisionTable();
   }
 
   /**
-   * Extends `bounds.crc` with the keys and values of the records below `endRevision`. Records at or below the compact
-   * revision are included only if they are in `kept`, and tombstones at exactly that revision are excluded. The result
-   * is the CRC.
+   * Extends `bounds.crc` with the keys and values of the records below `bounds.end` that are listed or in one of the
+   * ranges. The result is the CRC. All records are verified.
    */
-  hash(state: RecordSnapshot, bounds: HashBounds, kept: KeptRevisions, onRead: (report: ReadReport) => void): void {
+  checksum(state: RecordSnapshot, bounds: ChecksumBounds, listed: RevisionTable): Promise<ReadReport> {
     const mailbox = this.#openMailbox().handle;
-    state.hash(bounds, kept, this.#registerCallback(onRead), mailbox);
+    return new Promise((resolve) => state.checksum(bounds, listed, this.#registerCallback(resolve), mailbox));
   }
 
   /** Stops delivering completions. */

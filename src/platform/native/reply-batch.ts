@@ -58,7 +58,7 @@ const headerBytes = 16;
 const tailReferenceBytes = 8;
 const bufferBytesMin = 1 << 14;
 /** After a larger batch, the buffer shrinks back to this size. */
-const bufferBytesKept = 1 << 20;
+const bufferBytesKept = 2 << 20;
 /** Maximum growth of the buffer in one step. Until it reaches this size, the buffer doubles. */
 const growthBytesMax = 256 << 20;
 const encoder = new TextEncoder();
@@ -170,10 +170,16 @@ export class ReplyBatchWriter {
     this.finish(at + message.length, requestWritable);
   }
 
+  /** Appends a part of a message. */
+  part(callId: number, bytes: Uint8Array, code: PartCode): void {
+    const at = this.begin(callId, ReplyKind.Part, bytes.length);
+    this.bytes.set(bytes, at);
+    this.finishPart(at + bytes.length, code);
+  }
+
   /** Makes the edge discard the parts of the call's incomplete message. */
   dropParts(callId: number): void {
-    const at = this.begin(callId, ReplyKind.Part, 0);
-    this.finishPart(at, PartCode.Discard);
+    this.part(callId, new Uint8Array(0), PartCode.Discard);
   }
 
   /** Appends a record that ends the call with a gRPC status code and message. */

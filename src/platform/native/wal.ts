@@ -62,6 +62,9 @@ export interface WalHandle {
    */
   setQuiet(isQuiet: boolean): void;
   release(index: number): void;
+  /** Resolves to about `bytes` of the records of entries `first` to `last`, of `term`. Rejects like `nextChunk`. */
+  read(first: number, last: number, term: number, bytes: number): Promise<Uint8Array>;
+  heldBytes(): number;
   /**
    * Returns `walFlagLimit * (token + 1) + flags` for the newest durable token (-1 if none) and the `WalFlag` bits, and
    * re-arms the wake-up.

@@ -11,6 +11,7 @@
 import { type EtcdUrl, type Logger } from "../base/index.js";
 import type { Config } from "../config/index.js";
 import { autoTls } from "./auto-tls.js";
+import { requireNoVerification, requireTlsListener, requireTrustedCas } from "./restrictions.js";
 import { clientSettings, peerSettings, type TlsSettings } from "./settings.js";
 import { TlsFiles, type CertificateExpiry } from "./tls-files.js";
 
@@ -26,18 +27,23 @@ export { makeCertificate } from "./x509.js";
 interface TlsDependencies {
   readonly logger: Logger;
   readonly expiry: CertificateExpiry;
+  readonly environment?: NodeJS.ProcessEnv;
 }
 
 /** Loads the TLS files for client listeners. Returns null if no certificate is configured. Throws TlsError. */
 export function openClientTls(config: Config, dependencies: TlsDependencies): TlsFiles | null {
   const urls = [...config.listenClientUrls, ...config.listenClientHttpUrls];
-  return open(clientSettings(config), { config, urls, isAuto: config.autoTls }, dependencies);
+  const settings = clientSettings(config);
+  requireTlsListener(settings, [...urls, ...config.listenMetricsUrls]);
+  return open(settings, { config, urls, isAuto: config.autoTls }, dependencies);
 }
 
 /** Like `openClientTls`, but for incoming and outgoing peer connections. */
 export function openPeerTls(config: Config, dependencies: TlsDependencies): TlsFiles | null {
   const { listenPeerUrls: urls, peerAutoTls: isAuto } = config;
-  return open(peerSettings(config), { config, urls, isAuto }, dependencies);
+  const settings = peerSettings(config);
+  requireTlsListener(settings, urls);
+  return open(settings, { config, urls, isAuto }, dependencies);
 }
 
 function open(
@@ -49,18 +55,14 @@ function open(
   const { side, certFile, keyFile } = settings;
   const hasFiles = certFile + keyFile !== "";
   if (isAuto && hasFiles) logger.warn(`ignoring ${side} auto TLS since certs given`);
-  if (hasFiles) return new TlsFiles(settings, dependencies);
+  if (hasFiles) {
+    requireTrustedCas(settings, dependencies.environment);
+    return new TlsFiles(settings, dependencies);
+  }
   if (!isAuto) return null;
   const { dataDir, selfSignedCertValidity: years } = config;
-  // As in etcd, auto TLS ignores the settings for verifying the other side.
-  const noVerification = {
-    trustedCaFile: "",
-    clientCertAuth: false,
-    crlFile: "",
-    allowedCommonNames: [],
-    allowedHostnames: [],
-  };
+  requireNoVerification(settings);
   const hosts = urls.map(({ hostname }) => hostname);
   const generated = autoTls({ dataDir, side, hosts, years, logger });
-  return new TlsFiles({ ...settings, ...noVerification, ...generated, isSelfSigned: true }, dependencies);
+  return new TlsFiles({ ...settings, ...generated, isSelfSigned: true }, dependencies);
 }

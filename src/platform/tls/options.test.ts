@@ -23,6 +23,14 @@ const own = authority.issue("own");
 const presented = authority.issue("shown", { hosts: ["shown.test"] });
 const config = (...flags: string[]): Config => (loadConfig(flags, {}) as { config: Config }).config;
 const dependencies = { logger, expiry: new CertificateExpiry(new Registry()) };
+const keyPair = (prefix: string): string[] => [
+  `--${prefix}cert-file=${own.certFile}`,
+  `--${prefix}key-file=${own.keyFile}`,
+];
+const secure = (side: string): string[] => [
+  `--listen-${side}-urls=https://127.0.0.1:1,http://127.0.0.1:2`,
+  "--advertise-client-urls=http://127.0.0.1:2",
+];
 const peers = (...flags: string[]): TlsFiles =>
   openPeerTls(config(`--peer-cert-file=${own.certFile}`, `--peer-key-file=${own.keyFile}`, ...flags), dependencies)!;
 
@@ -50,6 +58,7 @@ test("--peer-auto-tls generates a self-signed certificate and does not verify pe
 
 test("--peer-cert-allowed-hostname and --peer-skip-client-san-verification", () => {
   const { settings, material } = peers(
+    `--peer-trusted-ca-file=${authority.certFile}`,
     "--peer-cert-allowed-hostname=other.test,shown.test",
     "--peer-skip-client-san-verification",
   );
@@ -60,7 +69,7 @@ test("--peer-cert-allowed-hostname and --peer-skip-client-san-verification", () 
 
 test("--client-cert-allowed-hostname, --client-cert-allowed-cn, versions and suites", () => {
   const edge = (...flags: string[]): ReturnType<typeof listenConfig> => {
-    const files = config(`--cert-file=${own.certFile}`, `--key-file=${own.keyFile}`, ...flags);
+    const files = config(...secure("client"), ...keyPair(""), `--trusted-ca-file=${authority.certFile}`, ...flags);
     const { settings, material } = openClientTls(files, dependencies)!;
     return listenConfig(settings, material);
   };
@@ -73,3 +82,32 @@ test("--client-cert-allowed-hostname, --client-cert-allowed-cn, versions and sui
   );
   assert.deepEqual([allowsTls13, cipherSuites], [false, [0xc02b]]);
 });
+
+for (const [side, prefix, open] of [
+  ["client", "", openClientTls],
+  ["peer", "peer-", openPeerTls],
+] as const) {
+  const [auth, ca] = [`--${prefix}client-cert-auth`, `--${prefix}trusted-ca-file=${authority.certFile}`];
+  const filters = [`--${side}-crl-file=a`, `--${side}-cert-allowed-cn=a`, `--${side}-cert-allowed-hostname=a`];
+  const start = (flags: readonly string[], environment = {}): unknown =>
+    open(config(`--data-dir=${dir}`, ...flags), { ...dependencies, environment });
+
+  test(`${auth} never trusts the public CAs`, () => {
+    const flags = [...secure(side), ...keyPair(prefix), auth];
+    const message = new RegExp(`^${auth} requires --${prefix}trusted-ca-file`);
+    for (const environment of [{}, { SSL_CERT_FILE: "a" }, { SSL_CERT_DIR: "a" }])
+      assert.throws(() => start(flags, environment), { message });
+    assert.ok(start([...flags, ca]));
+  });
+
+  test(`rejects restrictions that would not apply to any ${side}`, () => {
+    for (const flag of [auth, ca, ...filters])
+      assert.throws(() => start([...secure(side), `--${prefix}auto-tls`, flag]), /has no effect with --.*auto-tls/);
+    assert.throws(() => start([...keyPair(prefix), ca, auth]), /cert-auth has no effect without TLS/);
+    assert.ok(start([...keyPair(prefix), ca]), "the CA file also verifies outgoing connections");
+    for (const flag of filters) {
+      if (side === "client") assert.throws(() => start([...keyPair(prefix), ca, flag]), /has no effect without TLS/);
+      assert.throws(() => start([...secure(side), ...keyPair(prefix), flag]), /has no effect without --.*ca-file/);
+    }
+  });
+}

@@ -14,6 +14,7 @@ import { pem } from "./x509.js";
 const dir = temporaryDirOf({ after });
 const config = (values: Partial<Record<OptionName, unknown>>) =>
   makeConfig(new Map(Object.entries({ "data-dir": join(dir, "data"), ...values }) as [OptionName, unknown][]));
+const secureUrls = parseUrls("https://127.0.0.1:1");
 const dependencies = () => ({ logger, expiry: new CertificateExpiry(new Registry()) });
 
 test("auto TLS generates a certificate for the listen URLs and a matching key, only once", () => {
@@ -72,7 +73,13 @@ test("warns about an outdated revocation list, in DER and in PEM", () => {
     const registry = new Registry();
     const warned: unknown[] = [];
     const warn = (message: string, fields?: object): void => void warned.push([message, fields]);
-    const options = config({ "cert-file": certFile, "key-file": keyFile, "client-crl-file": crlFile });
+    const options = config({
+      "cert-file": certFile,
+      "key-file": keyFile,
+      "trusted-ca-file": authority.certFile,
+      "client-crl-file": crlFile,
+      "listen-client-urls": secureUrls,
+    });
     openClientTls(options, { logger: { ...logger, warn }, expiry: new CertificateExpiry(registry) });
     return [Number(new RegExp(`{file="${crlFile}"} (.*)`).exec(registry.text())?.[1]), warned];
   };
@@ -98,6 +105,7 @@ for (const [prefix, open] of [
     const list = authority.revoke();
     writeFileSync(crlFile, list);
     const options = config({
+      [`listen-${prefix || "client-"}urls`]: secureUrls,
       [`${prefix}cert-file`]: certFile,
       [`${prefix}key-file`]: keyFile,
       [`${prefix}trusted-ca-file`]: authority.certFile,

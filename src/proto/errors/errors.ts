@@ -376,12 +376,6 @@ export const ErrMembersChanged = defineError(
   "etcdserver: a member was added concurrently and has not confirmed support for tenant settings; retry the request",
 );
 
-export const ErrGrantAmbiguous = defineError(
-  "ErrGrantAmbiguous",
-  GrpcCode.FailedPrecondition,
-  "etcdserver: members that run etcd could disagree on this grant; revoke the range first, or grant readwrite",
-);
-
 export const ErrReplacementInProgress = defineError(
   "ErrReplacementInProgress",
   GrpcCode.FailedPrecondition,
@@ -409,11 +403,11 @@ export function successorDownError(successor: string): EtcdError {
   return new EtcdError(GrpcCode.FailedPrecondition, text);
 }
 
-/** Returns the error for a replacement while `member` runs etcd or an earlier release, or has not been reached yet. */
+/** Returns the error for a replacement while `member` runs etcd, or has not been reached yet. */
 export function replacementUnsupportedError(member: string, isReached: boolean): EtcdError {
   const text = `etcdserver: all members must support replacement, but member ${member}`;
   return isReached
-    ? new EtcdError(GrpcCode.Unimplemented, `${text} runs etcd or an earlier release`)
+    ? new EtcdError(GrpcCode.Unimplemented, `${text} runs etcd`)
     : new EtcdError(GrpcCode.Unavailable, `${text} is unreachable and has not confirmed support`);
 }
 
@@ -441,6 +435,12 @@ export function containedPrefixError(prefix: string): EtcdError {
   return new EtcdError(GrpcCode.ResourceExhausted, text);
 }
 
+/** Returns the error for a grant that would not replace the access that the role has to its range. */
+export function ineffectiveGrantError(revokeCommand: string): EtcdError {
+  const text = `etcdserver: the role would keep its earlier access to this range; first run: ${revokeCommand}`;
+  return new EtcdError(GrpcCode.FailedPrecondition, text);
+}
+
 /** Returns the error for a write that a member rejects because its key index has used up its share of the memory limit. */
 export function keyIndexFullError(): EtcdError {
   const text = `${ErrNoSpace.message}: the key index is too large for the member's memory limit`;
@@ -451,6 +451,15 @@ export function keyIndexFullError(): EtcdError {
 export function noSpaceToDeleteError(): EtcdError {
   const text = `${ErrNoSpace.message}: the disk has no room for this delete; compact, or delete fewer keys at a time`;
   return new EtcdError(GrpcCode.ResourceExhausted, text);
+}
+
+/** Returns the error for a delete whose previous values would exceed the member's largest response. */
+export function previousValuesTooLargeError(bytes: number, bytesMax: number): EtcdError {
+  const cause = `the previous values are larger than max (${bytes} vs. ${bytesMax})`;
+  return new EtcdError(
+    GrpcCode.ResourceExhausted,
+    `etcdserver: nothing was deleted: ${cause}; delete fewer keys at a time`,
+  );
 }
 
 /** Returns the error for an unparsable request of a unary call. `text` is the parser's message. */

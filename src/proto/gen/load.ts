@@ -48,16 +48,18 @@ export interface LoadResponse {
   windowMs: number;
   rankings: LoadRanking[];
   certificates: LoadCertificate[];
+  growingPrefix: Uint8Array;
 }
 export interface LoadResponseInit {
   header?: ResponseHeaderInit | undefined;
   windowMs?: number | undefined;
   rankings?: readonly LoadRankingInit[] | undefined;
   certificates?: readonly LoadCertificateInit[] | undefined;
+  growingPrefix?: Uint8Array | undefined;
 }
 
 export function newLoadResponse(): LoadResponse {
-  return { header: undefined, windowMs: 0, rankings: [], certificates: [] };
+  return { header: undefined, windowMs: 0, rankings: [], certificates: [], growingPrefix: wire.emptyBytes };
 }
 
 export function mergeLoadResponse(m: LoadResponse, r: wire.WireReader, end: number): void {
@@ -91,6 +93,10 @@ export function mergeLoadResponse(m: LoadResponse, r: wire.WireReader, end: numb
         m.certificates.push(value);
         break;
       }
+      case 42: {
+        m.growingPrefix = r.bytes(end);
+        break;
+      }
       default:
         r.skip(tag, end);
     }
@@ -119,6 +125,9 @@ export function sizeLoadResponse(m: LoadResponseInit): number {
     for (const value of m.certificates) {
       size += 1 + wire.sizeDelimited(sizeLoadCertificate(value));
     }
+  if (m.growingPrefix !== undefined && m.growingPrefix.length > 0) {
+    size += 1 + wire.sizeDelimited(m.growingPrefix.length);
+  }
   return size;
 }
 export function writeLoadResponse(m: LoadResponseInit, bytes: Uint8Array, at: number): number {
@@ -143,6 +152,10 @@ export function writeLoadResponse(m: LoadResponseInit, bytes: Uint8Array, at: nu
       at = wire.writeVarint(sizeLoadCertificate(value), bytes, at);
       at = writeLoadCertificate(value, bytes, at);
     }
+  if (m.growingPrefix !== undefined && m.growingPrefix.length > 0) {
+    bytes[at++] = 42;
+    at = wire.writeBytes(m.growingPrefix, bytes, at);
+  }
   return at;
 }
 export function encodeLoadResponse(m: LoadResponseInit): Uint8Array {
@@ -156,6 +169,7 @@ export const LoadResponseDescriptor: Described = /* @__PURE__ */ describeMessage
   [2, "window_ms", "int64Number"],
   [3, "rankings", "message", { repeated: true, of: () => LoadRankingDescriptor }],
   [4, "certificates", "message", { repeated: true, of: () => LoadCertificateDescriptor }],
+  [5, "growing_prefix", "bytes"],
 ]);
 
 export interface LoadRanking {
@@ -163,16 +177,18 @@ export interface LoadRanking {
   total: number;
   clients: LoadClient[];
   prefixes: LoadPrefix[];
+  keys: LoadPrefix[];
 }
 export interface LoadRankingInit {
   measure?: string | undefined;
   total?: number | undefined;
   clients?: readonly LoadClientInit[] | undefined;
   prefixes?: readonly LoadPrefixInit[] | undefined;
+  keys?: readonly LoadPrefixInit[] | undefined;
 }
 
 export function newLoadRanking(): LoadRanking {
-  return { measure: "", total: 0, clients: [], prefixes: [] };
+  return { measure: "", total: 0, clients: [], prefixes: [], keys: [] };
 }
 
 export function mergeLoadRanking(m: LoadRanking, r: wire.WireReader, end: number): void {
@@ -203,6 +219,14 @@ export function mergeLoadRanking(m: LoadRanking, r: wire.WireReader, end: number
         m.prefixes.push(value);
         break;
       }
+      case 42: {
+        const value = newLoadPrefix();
+        const stop = r.enter(end);
+        mergeLoadPrefix(value, r, stop);
+        r.leave();
+        m.keys.push(value);
+        break;
+      }
       default:
         r.skip(tag, end);
     }
@@ -231,6 +255,10 @@ export function sizeLoadRanking(m: LoadRankingInit): number {
     for (const value of m.prefixes) {
       size += 1 + wire.sizeDelimited(sizeLoadPrefix(value));
     }
+  if (m.keys)
+    for (const value of m.keys) {
+      size += 1 + wire.sizeDelimited(sizeLoadPrefix(value));
+    }
   return size;
 }
 export function writeLoadRanking(m: LoadRankingInit, bytes: Uint8Array, at: number): number {
@@ -254,6 +282,12 @@ export function writeLoadRanking(m: LoadRankingInit, bytes: Uint8Array, at: numb
       at = wire.writeVarint(sizeLoadPrefix(value), bytes, at);
       at = writeLoadPrefix(value, bytes, at);
     }
+  if (m.keys)
+    for (const value of m.keys) {
+      bytes[at++] = 42;
+      at = wire.writeVarint(sizeLoadPrefix(value), bytes, at);
+      at = writeLoadPrefix(value, bytes, at);
+    }
   return at;
 }
 export function encodeLoadRanking(m: LoadRankingInit): Uint8Array {
@@ -267,6 +301,7 @@ export const LoadRankingDescriptor: Described = /* @__PURE__ */ describeMessage(
   [2, "total", "int64Number"],
   [3, "clients", "message", { repeated: true, of: () => LoadClientDescriptor }],
   [4, "prefixes", "message", { repeated: true, of: () => LoadPrefixDescriptor }],
+  [5, "keys", "message", { repeated: true, of: () => LoadPrefixDescriptor }],
 ]);
 
 export interface LoadClient {

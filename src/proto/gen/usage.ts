@@ -19,6 +19,7 @@ export interface UsageRequest {
   groupsOnly: boolean;
   history: boolean;
   serializable: boolean;
+  largest: number;
 }
 export interface UsageRequestInit {
   prefix?: Uint8Array | undefined;
@@ -27,6 +28,7 @@ export interface UsageRequestInit {
   groupsOnly?: boolean | undefined;
   history?: boolean | undefined;
   serializable?: boolean | undefined;
+  largest?: number | undefined;
 }
 
 export function newUsageRequest(): UsageRequest {
@@ -37,6 +39,7 @@ export function newUsageRequest(): UsageRequest {
     groupsOnly: false,
     history: false,
     serializable: false,
+    largest: 0,
   };
 }
 
@@ -66,6 +69,10 @@ export function mergeUsageRequest(m: UsageRequest, r: wire.WireReader, end: numb
       }
       case 48: {
         m.serializable = r.bool(end);
+        break;
+      }
+      case 56: {
+        m.largest = r.uint32(end);
         break;
       }
       default:
@@ -100,6 +107,9 @@ export function sizeUsageRequest(m: UsageRequestInit): number {
   if (m.serializable) {
     size += 1 + 1;
   }
+  if (m.largest !== undefined && m.largest !== 0) {
+    size += 1 + wire.sizeVarint(m.largest);
+  }
   return size;
 }
 export function writeUsageRequest(m: UsageRequestInit, bytes: Uint8Array, at: number): number {
@@ -127,6 +137,10 @@ export function writeUsageRequest(m: UsageRequestInit, bytes: Uint8Array, at: nu
     bytes[at++] = 48;
     bytes[at++] = m.serializable ? 1 : 0;
   }
+  if (m.largest !== undefined && m.largest !== 0) {
+    bytes[at++] = 56;
+    at = wire.writeVarint(m.largest, bytes, at);
+  }
   return at;
 }
 export function encodeUsageRequest(m: UsageRequestInit): Uint8Array {
@@ -142,6 +156,7 @@ export const UsageRequestDescriptor: Described = /* @__PURE__ */ describeMessage
   [4, "groups_only", "bool"],
   [5, "history", "bool"],
   [6, "serializable", "bool"],
+  [7, "largest", "uint32"],
 ]);
 
 export interface KeyUsage {
@@ -335,6 +350,7 @@ export interface UsageResponse {
   total: KeyUsage | undefined;
   next: Uint8Array;
   isRestricted: boolean;
+  largest: UsageChild[];
 }
 export interface UsageResponseInit {
   header?: ResponseHeaderInit | undefined;
@@ -343,6 +359,7 @@ export interface UsageResponseInit {
   total?: KeyUsageInit | undefined;
   next?: Uint8Array | undefined;
   isRestricted?: boolean | undefined;
+  largest?: readonly UsageChildInit[] | undefined;
 }
 
 export function newUsageResponse(): UsageResponse {
@@ -353,6 +370,7 @@ export function newUsageResponse(): UsageResponse {
     total: undefined,
     next: wire.emptyBytes,
     isRestricted: false,
+    largest: [],
   };
 }
 
@@ -397,6 +415,14 @@ export function mergeUsageResponse(m: UsageResponse, r: wire.WireReader, end: nu
         m.isRestricted = r.bool(end);
         break;
       }
+      case 58: {
+        const value = newUsageChild();
+        const stop = r.enter(end);
+        mergeUsageChild(value, r, stop);
+        r.leave();
+        m.largest.push(value);
+        break;
+      }
       default:
         r.skip(tag, end);
     }
@@ -430,6 +456,10 @@ export function sizeUsageResponse(m: UsageResponseInit): number {
   if (m.isRestricted) {
     size += 1 + 1;
   }
+  if (m.largest)
+    for (const value of m.largest) {
+      size += 1 + wire.sizeDelimited(sizeUsageChild(value));
+    }
   return size;
 }
 export function writeUsageResponse(m: UsageResponseInit, bytes: Uint8Array, at: number): number {
@@ -462,6 +492,12 @@ export function writeUsageResponse(m: UsageResponseInit, bytes: Uint8Array, at: 
     bytes[at++] = 48;
     bytes[at++] = m.isRestricted ? 1 : 0;
   }
+  if (m.largest)
+    for (const value of m.largest) {
+      bytes[at++] = 58;
+      at = wire.writeVarint(sizeUsageChild(value), bytes, at);
+      at = writeUsageChild(value, bytes, at);
+    }
   return at;
 }
 export function encodeUsageResponse(m: UsageResponseInit): Uint8Array {
@@ -477,4 +513,5 @@ export const UsageResponseDescriptor: Described = /* @__PURE__ */ describeMessag
   [4, "total", "message", { of: () => KeyUsageDescriptor }],
   [5, "next", "bytes"],
   [6, "is_restricted", "bool"],
+  [7, "largest", "message", { repeated: true, of: () => UsageChildDescriptor }],
 ]);

@@ -11,7 +11,13 @@ import { pipeline } from "node:stream/promises";
 import { ApplyMessageWriter, ApplyThread, type FromApply } from "../../apply/index.js";
 import { BackupError, revisionOf, type StateBuilder } from "../../backup/index.js";
 import { bufferBytes, silentLogger, type EntryBatch } from "../../platform/base/index.js";
-import { summarizeEnvironment, type NewEnvironment } from "../../storage/backend/index.js";
+import {
+  Bucket,
+  metaKey,
+  revisionKey,
+  summarizeEnvironment,
+  type NewEnvironment,
+} from "../../storage/backend/index.js";
 import { BoltFile } from "../../storage/bolt/index.js";
 import { Registry } from "../../platform/metrics/index.js";
 import { crc32c, Mailbox } from "../../platform/native/index.js";
@@ -113,6 +119,12 @@ export class BackupStateBuilder implements StateBuilder {
     return this.#convertToBolt();
   }
 
+  /** Like `finish`, but schedules a compaction at `revision`, so that no client can read the history before it. */
+  async finishCompacted(revision: number): Promise<string> {
+    await this.#convertFromBolt(await this.finish(), revision);
+    return this.#convertToBolt();
+  }
+
   /** Like `finish`, but the result is an LMDB file, which can become a member's database. */
   async finishDatabase(): Promise<BuiltDatabase> {
     const replay = (this.#replay ??= await this.#startReplay());
@@ -133,7 +145,7 @@ export class BackupStateBuilder implements StateBuilder {
   }
 
   /** Replaces a bbolt file with the LMDB file. */
-  async #convertFromBolt(path: string): Promise<void> {
+  async #convertFromBolt(path: string, compactRevision?: number): Promise<void> {
     const fileBytes = databaseBytes(path);
     const file = BoltFile.open(path, fileBytes);
     try {
@@ -145,6 +157,8 @@ export class BackupStateBuilder implements StateBuilder {
         quotaBytes: quotaFor(fileBytes),
         onProgress,
       });
+      if (compactRevision !== undefined)
+        into.put(Bucket.Meta, metaKey.scheduledCompactRevision, revisionKey(compactRevision, 0), false);
       await into.flush().finally(() => into.close());
     } finally {
       file.close();

@@ -30,6 +30,7 @@ function startBackups(raft: ReturnType<typeof fakeRaft>, options: Pick<Options, 
     {
       config: { backupTo: "/nowhere", backupInterval: 3_600_000, backupRetention: 7_200_000 },
       environment: {},
+      backlogDir: "/nowhere",
       memberId: 1n,
       clusterId: 2n,
       snapshots: { openFile: () => Promise.reject(new Error("unexpected snapshot request")) },
@@ -90,10 +91,10 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
   raft.isLeader = true;
   advanceSeconds(60);
   assert.deepEqual([started.length, late()], [1, "0"]);
-  await reportState({ restorableMs: null, snapshotMs: null, failure: "no space", conflict: null });
+  await reportState({ restorableMs: null, snapshotMs: null, failure: "no space", conflict: null, gaps: [] });
   advanceSeconds(5);
   assert.equal(late(), "1");
-  await reportState({ restorableMs: Date.now(), snapshotMs: Date.now(), failure: null, conflict: null });
+  await reportState({ restorableMs: Date.now(), snapshotMs: Date.now(), failure: null, conflict: null, gaps: [] });
   advanceSeconds(1);
   assert.equal(late(), "0");
   assert.match(registry.text(), /^etcd_backup_restorable_timestamp_seconds 1\.797768305e\+09$/m);
@@ -114,7 +115,7 @@ test("reports a lagging backup as late, and logs that only once", async (t) => {
     [151, "1"],
   ] as const) {
     const snapshotMs = Date.now() - minutes * 60_000;
-    await reportState({ restorableMs: Date.now(), snapshotMs, failure: null, conflict: null });
+    await reportState({ restorableMs: Date.now(), snapshotMs, failure: null, conflict: null, gaps: [] });
     advanceSeconds(1);
     assert.equal(late(), expected);
   }

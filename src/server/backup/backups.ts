@@ -13,7 +13,9 @@ import {
   type BackupConflict,
   type BackupFileProblem,
   type BackupState,
+  type EntriesPart,
   type EntryDigest,
+  type RevisionGap,
 } from "../../backup/index.js";
 import type { EntryBatch, Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
@@ -29,7 +31,8 @@ import type {
 import { memberIdText } from "../../state/membership/index.js";
 import type { Registry, Value } from "../../platform/metrics/index.js";
 import { AlarmAction, encodeAlarmRequest, RequestField } from "../../proto/index.js";
-import type { OpenedStorage } from "../bootstrap/storage.js";
+import type { ReplayedLog } from "../bootstrap/bootstrap.js";
+import type { ApplyReady } from "../requests/apply-client.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
 import { CommittedEntries } from "./committed-entries.js";
@@ -60,12 +63,19 @@ const commitMsMax = 5000;
 /** Maximum number of file names in a log line. */
 const loggedFilesMax = 10;
 
-const idle: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null };
+const idle: BackupState = { restorableMs: null, snapshotMs: null, failure: null, conflict: null, gaps: [] };
+
+/** The Raft log and the store's position at startup. */
+interface OpenedLog {
+  readonly log: ReplayedLog;
+  readonly ready: ApplyReady;
+}
 
 interface BackupsOptions {
   readonly config: Pick<Config, "backupTo" | "backupInterval" | "backupRetention">;
   readonly environment: Environment;
   readonly destination?: DestinationOptions;
+  readonly backlogDir: string;
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly jobs: Pick<JobPool, "backup">;
@@ -85,6 +95,7 @@ export class Backups {
   readonly #options: BackupsOptions;
   readonly #entries = new CommittedEntries();
   readonly #conflict: Value;
+  readonly #gaps: Value;
   readonly #late: Value;
   readonly #restorable: Value;
   readonly #snapshotTimestamp: Value;
@@ -93,6 +104,8 @@ export class Backups {
   #jobExited: Promise<void> = Promise.resolve();
   /** The snapshot that the running job has opened. */
   #snapshot: { readonly file: OutgoingSnapshot; readonly chunks: AsyncGenerator<Uint8Array, void> } | null = null;
+  /** Responds to the running job's request for overflowing entries; null if there is none. */
+  #sendOverflow: ((parts: EntriesPart[]) => void) | null = null;
   #state = idle;
   #jobStartedMs = 0;
   #isLate = false;
@@ -108,11 +121,12 @@ export class Backups {
   readonly #events = new EventEmitter<{ progress: [] }>();
 
   /** Throws `BackupError` if the backup location is invalid. */
-  constructor(options: BackupsOptions, storage: Pick<OpenedStorage, "log" | "ready">) {
+  constructor(options: BackupsOptions, storage: OpenedLog) {
     this.#options = options;
     openBackupStore(options.config.backupTo, options);
     const { registry } = options;
     this.#conflict = registry.gauge("etcd_backup_conflict");
+    this.#gaps = registry.gauge("etcd_backup_gaps");
     this.#late = registry.gauge("etcd_backup_late");
     this.#restorable = registry.gauge("etcd_backup_restorable_timestamp_seconds");
     this.#snapshotTimestamp = registry.gauge("etcd_backup_snapshot_timestamp_seconds");
@@ -132,7 +146,7 @@ export class Backups {
   }
 
   /** Buffers the newest Raft entries that were applied before this process started, in case the backup lacks them. */
-  #bufferPreviousEntries({ log, ready: { consistentIndex, revision } }: Pick<OpenedStorage, "log" | "ready">): void {
+  #bufferPreviousEntries({ log, ready: { consistentIndex, revision } }: OpenedLog): void {
     const applied = log.batches.filter(({ firstIndex }) => firstIndex <= consistentIndex);
     let bytes = 0;
     const first = applied.findLastIndex((batch) => (bytes += batch.bytes.length) > previousBytesMax);
@@ -149,7 +163,14 @@ export class Backups {
   /** Called when the apply thread reports progress. */
   applied(): void {
     this.#entries.applied(this.#options.progress, performance.now());
+    this.#checkOverflow();
     this.#events.emit("progress");
+  }
+
+  #checkOverflow(): void {
+    if (this.#sendOverflow === null || !this.#entries.isOverflowing) return;
+    this.#sendOverflow(this.#entries.takeOverflow());
+    this.#sendOverflow = null;
   }
 
   /** Whether this member is the leader and has applied everything from earlier terms. */
@@ -177,6 +198,7 @@ export class Backups {
       location: config.backupTo,
       environment: { ...environment },
       destination: this.#options.destination,
+      backlogDir: this.#options.backlogDir,
       member: memberIdText(memberId),
       cluster: memberIdText(clusterId),
       intervalMs: config.backupInterval,
@@ -188,7 +210,8 @@ export class Backups {
       .catch((error: Error) => logger.warn("backup thread failed", { error: error.message }))
       .then(() => {
         port1.close();
-        this.#port = null;
+        this.#port = this.#sendOverflow = null;
+        this.#entries.retainFrom(Infinity);
         this.#dropSnapshot();
       });
   }
@@ -202,6 +225,8 @@ export class Backups {
     if (message.type === "state") return this.#stateChanged(message.state);
     if (message.type === "corruption") return this.#logCorruption(message.problem);
     if (message.type === "checked") return void (this.#isSnapshotChecked = true);
+    if (message.type === "retain") return this.#entries.retainFrom(message.index);
+    if (message.type === "discarded") return this.#logDiscard(message.reason);
     const { id, request } = message;
     this.#handleRequest(request, port).then(
       (value) => port.postMessage({ type: "response", id, value } satisfies ToBackup, buffersOf(value)),
@@ -213,6 +238,11 @@ export class Backups {
     switch (request.type) {
       case "entries":
         return this.#entries.from(request.index);
+      case "overflow":
+        return new Promise((resolve) => {
+          this.#sendOverflow = resolve;
+          this.#checkOverflow();
+        });
       case "lineage":
         return this.#options.history.segments;
       case "lastRequest":
@@ -271,7 +301,19 @@ export class Backups {
     if (state.snapshotMs !== null && state.snapshotMs !== this.#state.snapshotMs)
       logger.info("the backup has a snapshot", { "backup-to": config.backupTo, time: timeText(state.snapshotMs) });
     if (conflictKey(state.conflict) !== conflictKey(this.#state.conflict)) this.#logConflict(state.conflict);
+    const isKnown = ({ lastRevision }: RevisionGap): boolean =>
+      this.#state.gaps.some((gap) => gap.lastRevision === lastRevision);
+    for (const { firstRevision, lastRevision } of state.gaps.filter((gap) => !isKnown(gap))) {
+      const fields = { "backup-to": config.backupTo, "first-revision": firstRevision, "last-revision": lastRevision };
+      logger.warn("the backup has a gap; these revisions cannot be restored", fields);
+    }
     this.#state = state;
+  }
+
+  #logDiscard(error: string): void {
+    const { logger, config } = this.#options;
+    const fields = { "backup-to": config.backupTo, error };
+    logger.warn("cannot keep more writes for the backup on disk; the backup may get a gap", fields);
   }
 
   #logCorruption({ kind, details }: BackupFileProblem): void {
@@ -306,7 +348,7 @@ export class Backups {
   /** Updates the metrics, and logs when the backup becomes late or catches up. */
   #report(isLeader: boolean): void {
     const { config, logger, progress } = this.#options;
-    const { restorableMs, snapshotMs, conflict } = isLeader ? this.#state : idle;
+    const { restorableMs, snapshotMs, conflict, gaps } = isLeader ? this.#state : idle;
     const nowMs = Date.now();
     const isBehind = nowMs - Math.max(restorableMs ?? 0, this.#jobStartedMs) > lateMs;
     const graceMs = snapshotLateMs + (progress.dbSizeInUse / 2 ** 30) * snapshotMsPerGiB;
@@ -322,6 +364,7 @@ export class Backups {
       else if (isLeader) logger.info("the backup is up to date again", logFields);
     }
     this.#conflict.set(conflict === null ? 0 : 1);
+    this.#gaps.set(gaps.length);
     this.#isLate = isLate;
     this.#late.set(isLate || this.#leaderCheck!.isUnprotected ? 1 : 0);
     this.#restorable.set((restorableMs ?? 0) / 1000);
@@ -361,6 +404,7 @@ const conflictKey = (conflict: BackupConflict | null): string =>
 
 /** Returns the buffers of a response, to be transferred instead of copied. */
 function buffersOf(value: unknown): ArrayBuffer[] {
+  if (Array.isArray(value)) return value.flatMap(buffersOf);
   const bytes = value instanceof Uint8Array ? value : (value as { readonly bytes?: Uint8Array } | null)?.bytes;
   return bytes === undefined ? [] : [bytes.buffer as ArrayBuffer];
 }

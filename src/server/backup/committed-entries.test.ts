@@ -139,3 +139,23 @@ test("knows the last request before any buffered entry, unless a peer's snapshot
   entries.add(batchOf(101, 1), 1000);
   assert.deepEqual(indexes(5, 99, 100, 101), [null, null, null, 101]);
 });
+
+test("hands each retained entry to the backup job once, before it is dropped for its size or age", () => {
+  const entries = new CommittedEntries();
+  entries.retainFrom(1);
+  let next = 1;
+  for (let index = 1; index <= 100; index++) {
+    entries.add(batchOf(index, 1, 1 << 20), 0);
+    entries.applied({ appliedIndex: index, revision: index }, index * 100_000);
+    for (const part of entries.takeOverflow()) {
+      assert.equal(part.firstIndex, next);
+      next = part.index + 1;
+    }
+    entries.retainFrom(1);
+  }
+  assert.deepEqual([next, entries.from(next)?.firstIndex], [86, 86]);
+  entries.retainFrom(Infinity);
+  entries.add(batchOf(101, 20, 1 << 20), 0);
+  entries.applied({ appliedIndex: 120, revision: 120 }, 20_000_000);
+  assert.deepEqual([entries.takeOverflow(), entries.from(next)?.firstIndex], [[], 101]);
+});

@@ -1,7 +1,8 @@
 /**
  * Buffers references to the newest committed entries, which the backup may not have stored yet. Every member keeps this
  * buffer, so that a new leader can resume the backup. The apply thread's progress reports divide the entries into
- * spans, each ending at a known revision. The buffer is bounded, so a reader that falls too far behind finds a gap.
+ * spans, each ending at a known revision. The buffer is bounded, so the backup job takes the entries that it still
+ * needs before they are dropped (`takeOverflow`).
  *
  * Thread: main. Invariant: spans are consecutive.
  */
@@ -20,7 +21,9 @@ import {
 } from "../../backup/index.js";
 
 const bytesMax = bufferBytes("backupEntries");
-/** Entries older than `keptMs` are dropped while the buffer holds more than `keptBytes`. */
+/** Size of the retained entries above which they overflow. The rest of the buffer gives the job time to take them. */
+const retainedBytesMax = bytesMax / 4;
+/** Unless they are retained, entries older than `keptMs` are dropped while the buffer holds more than `keptBytes`. */
 const keptMs = 60_000;
 const keptBytes = 1 << 20;
 /** Approximate memory used by one batch of Raft entries, in addition to its encoded bytes. */
@@ -30,6 +33,8 @@ const batchOverheadBytes = 300;
  * 0.1 ms. A job that is far behind gets the fraction `share` of its backlog, up to `max`.
  */
 const partBytes = { min: 128 << 10, share: 1 / 16, max: 1 << 20 };
+/** Bytes after which one call to `takeOverflow` stops copying. */
+const overflowBytesMax = 8 << 20;
 
 /** The entries applied between two progress reports of the apply thread. */
 interface Span extends Point {
@@ -46,6 +51,8 @@ export class CommittedEntries {
   /** Batches of committed Raft entries that the apply thread has not yet reported as applied. */
   #applying: TimedBatch[] = [];
   #lastIndex = 0;
+  /** The first entry that the backup job still needs, and the size of the spans from there on. */
+  #retained = { index: Infinity, bytes: 0 };
   /** Identifies the last request before the buffered entries. Its digest is computed only when it is needed. */
   #droppedRequest: () => EntryDigest | null = () => noRequest;
 
@@ -59,7 +66,7 @@ export class CommittedEntries {
   #clear(): void {
     this.#spans.length = 0;
     this.#applying = [];
-    this.#bytes = 0;
+    this.#bytes = this.#retained.bytes = 0;
     this.#droppedRequest = () => null;
   }
 
@@ -76,18 +83,46 @@ export class CommittedEntries {
     this.#spans.push({ firstIndex, index: appliedIndex, revision, timeMs, batches, bytes, appliedMs });
     this.#bytes += bytes;
     this.#trim(appliedMs);
+    if (appliedIndex >= this.#retained.index)
+      this.#retained.bytes = Math.min(this.#retained.bytes + bytes, this.#bytes);
   }
 
   #trim(nowMs: number): void {
     let dropped = 0;
     for (; dropped < this.#spans.length - 1; dropped++) {
-      const { batches, bytes, appliedMs } = this.#spans[dropped]!;
-      if (this.#bytes <= (nowMs - appliedMs > keptMs ? keptBytes : bytesMax)) break;
+      const { index, batches, bytes, appliedMs } = this.#spans[dropped]!;
+      const isExpired = nowMs - appliedMs > keptMs && index < this.#retained.index;
+      if (this.#bytes <= (isExpired ? keptBytes : bytesMax)) break;
       this.#bytes -= bytes;
       const last = batches.findLast(({ batch }) => hasRequest(batch));
       if (last !== undefined) this.#droppedRequest = () => lastRequestIn([last]);
     }
     if (dropped > 0) this.#spans.splice(0, dropped);
+  }
+
+  /** Names the first entry that the backup job still needs; Infinity if it needs none. */
+  retainFrom(index: number): void {
+    // The job may not have received the last overflow yet.
+    if (index <= this.#retained.index && this.#retained.index !== Infinity) return;
+    let bytes = 0;
+    for (let i = this.#spans.length - 1; i >= 0 && this.#spans[i]!.index >= index; i--) bytes += this.#spans[i]!.bytes;
+    this.#retained = { index, bytes };
+  }
+
+  get isOverflowing(): boolean {
+    return this.#retained.bytes > retainedBytesMax;
+  }
+
+  /** Returns the oldest retained entries that exceed their share of the buffer, and stops retaining them. */
+  takeOverflow(): EntriesPart[] {
+    const parts: EntriesPart[] = [];
+    for (let bytes = 0; this.isOverflowing && bytes < overflowBytesMax;) {
+      const part = this.from(this.#retained.index)!;
+      parts.push(part);
+      bytes += part.bytes.length;
+      this.retainFrom(part.index + 1);
+    }
+    return parts;
   }
 
   /** Identifies the last request at or before `index`. Returns null if it is unknown. */

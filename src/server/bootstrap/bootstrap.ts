@@ -2,16 +2,16 @@
  * The initial state of a member: the identity and first entries of a new member, or the replayed WAL of an existing
  * one.
  */
-import { EntryBatch, EntryType, fail } from "../../platform/base/index.js";
+import { EntryBatch, EntryType, fail, type EtcdUrl } from "../../platform/base/index.js";
 import { parseUrls, type Config } from "../../platform/config/index.js";
 import { clusterIdOf, formatMember, memberIdOf, type Member } from "../../state/membership/index.js";
 import {
-  type ConfState,
   decodeMetadata,
   emptyConfState,
   encodeRaftConfChange,
   encodeMetadata,
   type HardState,
+  type SnapshotMark,
 } from "../../proto/index.js";
 import { pairIdBytes } from "../disk/data-dir.js";
 import type { StartupResolver } from "./peer-url-match.js";
@@ -39,6 +39,8 @@ export interface NewMember extends MemberIdentity {
   readonly joined: readonly Member[];
 }
 
+type InitialCluster = { readonly members: readonly Member[]; readonly self: Member };
+
 /** Parses --initial-cluster, which has the form `name=url,name=url`. A name may repeat. Throws `BootstrapError`. */
 function parseInitialCluster(text: string, token: string): readonly Member[] {
   const urlsByName = new Map<string, string[]>();
@@ -46,7 +48,8 @@ function parseInitialCluster(text: string, token: string): readonly Member[] {
     const at = pair.indexOf("=");
     if (at === -1) throw new BootstrapError(`"${pair.trim()}" in --initial-cluster is not of the form name=URL`);
     const name = pair.slice(0, at).trim();
-    urlsByName.set(name, [...(urlsByName.get(name) ?? []), normalizePeerUrl(pair.slice(at + 1))]);
+    const [url] = parseFlagUrls(pair.slice(at + 1), "--initial-cluster: ");
+    urlsByName.set(name, [...(urlsByName.get(name) ?? []), url!.text]);
   }
   return [...urlsByName].map(([name, urls]) => {
     const peerURLs = urls.sort();
@@ -54,31 +57,23 @@ function parseInitialCluster(text: string, token: string): readonly Member[] {
   });
 }
 
-/** Normalizes a peer URL in the same way as --initial-advertise-peer-urls, so that the two can be compared. */
-function normalizePeerUrl(given: string): string {
+/** Parses and normalizes the URLs of a flag. Throws `BootstrapError`, whose message starts with `prefix`. */
+export function parseFlagUrls(given: string, prefix = ""): readonly EtcdUrl[] {
   try {
-    return parseUrls(given)[0]!.text;
+    return parseUrls(given);
   } catch (error) {
-    throw new BootstrapError(`--initial-cluster: ${(error as Error).message}`, { cause: error });
+    throw new BootstrapError(`${prefix}${(error as Error).message}`, { cause: error });
   }
-}
-
-/** The members of a new cluster, as given by flags, DNS or a discovery service. */
-export interface ClusterSpec {
-  /** The member list, in the format of --initial-cluster. */
-  readonly members: string;
-  /** The cluster token, from which member IDs are derived. */
-  readonly token: string;
 }
 
 /** Returns the initial members, and which of them is this member. Throws `BootstrapError`. */
 export function initialMembers(
   config: Pick<Config, "name" | "initialCluster" | "initialClusterToken">,
-  spec: ClusterSpec = { members: config.initialCluster, token: config.initialClusterToken },
-): { readonly members: readonly Member[]; readonly self: Member } {
-  const members = parseInitialCluster(spec.members, spec.token);
+): InitialCluster {
+  const members = parseInitialCluster(config.initialCluster, config.initialClusterToken);
   const urls = members.flatMap(({ peerURLs }) => peerURLs);
-  if (new Set(urls).size < urls.length) throw new BootstrapError(`initial cluster ${spec.members} has duplicate url`);
+  if (new Set(urls).size < urls.length)
+    throw new BootstrapError(`initial cluster ${config.initialCluster} has duplicate url`);
   const self = members.find((member) => member.name === config.name);
   if (self === undefined) {
     throw new BootstrapError(`couldn't find local name "${config.name}" in the initial cluster configuration`);
@@ -104,12 +99,7 @@ export async function checkAdvertised(
 
 /** Returns the plan for bootstrapping `self` as a founding member of a new cluster. */
 export function planFoundingMember(members: readonly Member[], self: Member): NewMember {
-  return {
-    founders: members,
-    joined: [],
-    memberId: self.id,
-    clusterId: clusterIdOf(members.map((member) => member.id)),
-  };
+  return { founders: members, joined: [], memberId: self.id, clusterId: clusterIdOf(members.map(({ id }) => id)) };
 }
 
 /**
@@ -165,34 +155,45 @@ export function decodeLogMetadata(bytes: Uint8Array): LogMetadata {
 export class ReplayedLog implements ReplayVisitor {
   hardState: HardState | null = null;
   /** The newest snapshot mark. */
-  mark: { index: number; term: number; confState: ConfState } = { index: 0, term: 0, confState: emptyConfState };
+  mark: SnapshotMark = { index: 0, term: 0, confState: emptyConfState };
   batches: EntryBatch[] = [];
 
+  /** Returns the Raft log with which a new member starts. It is empty unless the member founds a cluster. */
+  static initial(founders: readonly Member[]): ReplayedLog {
+    const log = new ReplayedLog();
+    if (founders.length > 0) log.entriesRecord(firstEntries(founders));
+    log.hardStateRecord({ term: founders.length > 0 ? 1 : 0, vote: 0n, commit: founders.length });
+    return log;
+  }
+
+  /** As in Raft's log, a rewritten entry replaces the old one and all that follow it (§5.3). */
   entriesRecord(batch: EntryBatch): void {
-    this.#truncateFrom(batch.firstIndex);
-    const kept =
-      batch.lastIndex <= this.mark.index
-        ? null
-        : batch.slice(Math.max(batch.firstIndex, this.mark.index + 1), batch.lastIndex);
-    if (kept !== null) this.batches.push(kept);
+    if (batch.firstIndex <= this.lastIndex) this.truncateAfter(batch.firstIndex - 1);
+    if (batch.lastIndex > this.mark.index)
+      this.batches.push(batch.slice(Math.max(batch.firstIndex, this.mark.index + 1), batch.lastIndex));
   }
 
   hardStateRecord(state: HardState): void {
     this.hardState = state;
   }
 
-  snapshotMark(mark: { index: number; term: number; confState: ConfState }): void {
+  snapshotMark(mark: SnapshotMark): void {
     if (mark.index < this.mark.index) return;
     this.mark = mark;
-    while (this.batches.length > 0 && this.batches[0]!.lastIndex <= mark.index) this.batches.shift();
-    const first = this.batches[0];
-    if (first !== undefined && first.firstIndex <= mark.index)
-      this.batches[0] = first.slice(mark.index + 1, first.lastIndex);
+    this.batches = this.between(mark.index + 1, Infinity);
   }
 
   /** Discards all entries after `index`. */
   truncateAfter(index: number): void {
-    this.#truncateFrom(index + 1);
+    this.batches = this.between(0, index);
+  }
+
+  /** Returns the entries from index `lo` up to and including `hi`. */
+  between(lo: number, hi: number): EntryBatch[] {
+    return this.batches.flatMap((batch) => {
+      const [first, last] = [Math.max(batch.firstIndex, lo), Math.min(batch.lastIndex, hi)];
+      return first <= last ? batch.slice(first, last) : [];
+    });
   }
 
   get lastIndex(): number {
@@ -202,16 +203,5 @@ export class ReplayedLog implements ReplayVisitor {
   /** Returns the term of an entry after the mark, and 0 for any other index. */
   termOf(index: number): number {
     return this.batches.find((batch) => index >= batch.firstIndex && index <= batch.lastIndex)?.term ?? 0;
-  }
-
-  /**
-   * Discards the entries from `index` on. As in Raft's log, a rewritten entry replaces the old one and all that follow
-   * it (§5.3).
-   */
-  #truncateFrom(index: number): void {
-    while (this.batches.length > 0 && this.batches[this.batches.length - 1]!.firstIndex >= index) this.batches.pop();
-    const last = this.batches[this.batches.length - 1];
-    if (last !== undefined && last.lastIndex >= index)
-      this.batches[this.batches.length - 1] = last.slice(last.firstIndex, index - 1);
   }
 }

@@ -4,15 +4,14 @@
  * the size key specifies. The earliest registrations form the cluster.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { Logger } from "../../platform/base/index.js";
+import { prefixEnd, type Logger } from "../../platform/base/index.js";
 import { EtcdClient, type TlsOptions } from "../../client/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { memberIdText } from "../../state/membership/index.js";
-import { kvRpc, SortOrder, SortTarget, type KeyValue, type Method, type RangeRequestInit } from "../../proto/index.js";
+import { kvRpc, SortOrder, SortTarget, type KeyValue, type Method } from "../../proto/index.js";
 import { discoveryClientOptions } from "../../platform/tls/index.js";
 import { BootstrapError } from "./bootstrap.js";
 
-const registry = "/_etcd/registry";
 /** Interval between polls for members that have not registered yet. */
 const pollIntervalMs = 500;
 /** Maximum retry backoff. The backoff doubles after each failure. */
@@ -23,112 +22,64 @@ export async function discoverCluster(
   config: Config,
   { memberId, self, logger }: { readonly memberId: bigint; readonly self: string; readonly logger: Logger },
 ): Promise<string> {
-  const logFields = {
-    "discovery-token": config.discoveryToken,
-    "discovery-endpoints": config.discoveryEndpoints.join(","),
-  };
-  const service = new DiscoveryService(config, (message, fields) => logger.warn(message, { ...logFields, ...fields }));
-  const members = `${registry}/${config.discoveryToken}/members`;
-  const ownKey = `${members}/${memberIdText(memberId)}`;
-  try {
-    const size = await clusterSize(service, `${registry}/${config.discoveryToken}/_config/size`);
-    const hasSlotForSelf = (found: readonly KeyValue[]): boolean =>
-      found.length < size || found.slice(0, size).some(({ key }) => textOf(key) === ownKey);
-    if (!hasSlotForSelf(await service.list(members))) throw new BootstrapError("discovery: cluster is full");
-    await service.put(ownKey, self);
-    logger.info("waiting for peers from discovery service", { ...logFields, clusterSize: size });
-    for (;;) {
-      const found = await service.list(members);
-      if (!hasSlotForSelf(found)) throw new BootstrapError("discovery: cluster is full");
-      if (found.length >= size) {
-        const cluster = found
-          .slice(0, size)
-          .map(({ value }) => textOf(value))
-          .join();
-        logger.info("discovery joined cluster successfully", { ...logFields, cluster });
-        return cluster;
+  const { discoveryToken, discoveryEndpoints: endpoints, discoveryUser: name, discoveryPassword: password } = config;
+  const logFields = { "discovery-token": discoveryToken, "discovery-endpoints": endpoints.join() };
+  const client = new EtcdClient({
+    endpoints,
+    tls: discoveryTls(config),
+    user: name === "" ? undefined : { name, password },
+  });
+  let isLoggedIn = false;
+  /** Uses any endpoint that responds, and retries until the request succeeds. */
+  const call = async <Request, Response>(
+    method: Method<Request, Response>,
+    request: NoInfer<Request>,
+  ): Promise<Response> => {
+    for (let backoffMs = 2000; ; backoffMs = Math.min(2 * backoffMs, backoffMsMax)) {
+      try {
+        if (!isLoggedIn) await client.authenticate(performance.now() + config.discoveryDialTimeout);
+        isLoggedIn = true;
+        const deadline = performance.now() + config.discoveryRequestTimeout;
+        return await client.invoke(method, request, { deadline, isRepeatable: true });
+      } catch (error) {
+        logger.warn("failed to reach the discovery service", { ...logFields, error: (error as Error).message });
       }
-      await delay(pollIntervalMs);
+      const reason = method.path === kvRpc.Put.path ? "register member itself" : "cluster status check";
+      logger.warn("retry connecting to discovery service", { ...logFields, reason, backoff: `${backoffMs / 1000}s` });
+      await delay(backoffMs);
     }
+  };
+  const keyOf = (path: string): Buffer => Buffer.from(`/_etcd/registry/${discoveryToken}/${path}`);
+  const [prefix, ownKey] = [keyOf("members/"), keyOf(`members/${memberIdText(memberId)}`)];
+  /** Returns the earliest registrations. Throws if they fill the cluster without this member. */
+  const registered = async (size: number): Promise<readonly KeyValue[]> => {
+    const order = { sortTarget: SortTarget.CREATE, sortOrder: SortOrder.ASCEND };
+    const found = (await call(kvRpc.Range, { key: prefix, rangeEnd: prefixEnd(prefix), ...order })).kvs.slice(0, size);
+    if (found.length < size || found.some(({ key }) => ownKey.equals(key))) return found;
+    throw new BootstrapError("discovery: cluster is full");
+  };
+  try {
+    const size = clusterSizeIn((await call(kvRpc.Range, { key: keyOf("_config/size") })).kvs);
+    await registered(size);
+    await call(kvRpc.Put, { key: ownKey, value: Buffer.from(self) });
+    logger.info("waiting for peers from discovery service", { ...logFields, clusterSize: size });
+    let found;
+    while ((found = await registered(size)).length < size) await delay(pollIntervalMs);
+    const cluster = found.map(({ value }) => textOf(value)).join();
+    logger.info("discovery joined cluster successfully", { ...logFields, cluster });
+    return cluster;
   } finally {
-    service.close();
+    client.close();
   }
 }
 
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString().trim();
 
-async function clusterSize(service: DiscoveryService, key: string): Promise<number> {
-  const [found] = await service.get(key);
+function clusterSizeIn([found]: readonly KeyValue[]): number {
   if (found === undefined) throw new BootstrapError("discovery: size key not found");
   const text = textOf(found.value);
   if (!/^\+?0*[1-9]\d{0,8}$/.test(text)) throw new BootstrapError("discovery: size key is bad");
   return Number(text);
-}
-
-type Warn = (message: string, fields: Readonly<Record<string, unknown>>) => void;
-
-/**
- * A client for the discovery cluster. It uses any endpoint that responds, and retries each request until it succeeds.
- */
-class DiscoveryService {
-  readonly #client: EtcdClient;
-  readonly #config: Config;
-  readonly #warn: Warn;
-  #isLoggedIn = false;
-
-  constructor(config: Config, warn: Warn) {
-    const { discoveryEndpoints: endpoints, discoveryUser: name, discoveryPassword: password } = config;
-    const user = name === "" ? undefined : { name, password };
-    this.#client = new EtcdClient({ endpoints, tls: discoveryTls(config), user });
-    this.#config = config;
-    this.#warn = warn;
-  }
-
-  get(key: string): Promise<readonly KeyValue[]> {
-    return this.#range({ key: Buffer.from(key) });
-  }
-
-  /** Returns all keys under `prefix`, in order of creation. */
-  list(prefix: string): Promise<readonly KeyValue[]> {
-    return this.#range({
-      key: Buffer.from(`${prefix}/`),
-      // "0" is the character after "/".
-      rangeEnd: Buffer.from(`${prefix}0`),
-      sortTarget: SortTarget.CREATE,
-      sortOrder: SortOrder.ASCEND,
-    });
-  }
-
-  async put(key: string, value: string): Promise<void> {
-    await this.#call(kvRpc.Put, { key: Buffer.from(key), value: Buffer.from(value) }, "register member itself");
-  }
-
-  close(): void {
-    this.#client.close();
-  }
-
-  async #range(request: RangeRequestInit): Promise<readonly KeyValue[]> {
-    return (await this.#call(kvRpc.Range, request, "cluster status check")).kvs;
-  }
-
-  async #call<Request, Response>(
-    method: Method<Request, Response>,
-    request: Request,
-    reason: string,
-  ): Promise<Response> {
-    for (let backoffMs = 2000; ; backoffMs = Math.min(2 * backoffMs, backoffMsMax)) {
-      try {
-        if (!this.#isLoggedIn) await this.#client.authenticate(performance.now() + this.#config.discoveryDialTimeout);
-        this.#isLoggedIn = true;
-        const deadline = performance.now() + this.#config.discoveryRequestTimeout;
-        return await this.#client.invoke(method, request, { deadline, isRepeatable: true });
-      } catch (error) {
-        this.#warn("failed to reach the discovery service", { error: (error as Error).message });
-      }
-      this.#warn("retry connecting to discovery service", { reason, backoff: `${backoffMs / 1000}s` });
-      await delay(backoffMs);
-    }
-  }
 }
 
 /**

@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { canonicalHost, parseEndpoint, tryParse, type Logger } from "../../platform/base/index.js";
 import { resolveHost } from "../../platform/native/index.js";
+import { urlsOf } from "../../state/membership/index.js";
 
 const waitMsMax = 30_000;
 const retryMs = 1000;
@@ -49,7 +50,7 @@ export class StartupResolver {
     candidates: readonly T[],
     urls: readonly string[],
   ): Promise<T | undefined> {
-    const literal = candidates.find(({ peerURLs }) => peerURLs.toSorted().join() === urls.toSorted().join());
+    const literal = candidates.find((candidate) => urlsOf(candidate) === urlsOf({ peerURLs: urls }));
     if (literal !== undefined) return literal;
     return this.retry(async (failures) => {
       const verdicts = await Promise.all(candidates.map(({ peerURLs }) => this.#areEqual(peerURLs, urls, failures)));

@@ -5,17 +5,14 @@
  * Thread: main, at startup.
  */
 import { EntryType, silentLogger } from "../../platform/base/index.js";
+import type { ConfState } from "../../proto/index.js";
 import {
-  decodeClusterMemberAttrSetRequest,
-  RaftRequestFields,
-  RequestField,
-  type ConfState,
-} from "../../proto/index.js";
-import {
+  attributesIn,
   confChangesIn,
   formatConfState,
   MembershipStore,
   readConfChange,
+  vacancyOf,
   withLearners,
   type Member,
 } from "../../state/membership/index.js";
@@ -34,7 +31,7 @@ export interface StoredMembership {
 export function membershipAt(
   { log, ready, learnersMax }: StoredMembership,
   lastIndex = log.hardState?.commit ?? 0,
-): { members: Member[]; removed: ReadonlySet<bigint>; confState: ConfState } {
+): { members: Member[]; removed: ReadonlySet<bigint>; confState: ConfState; hasVacancy: boolean } {
   const backend = new MemoryBackend();
   backend.put(Bucket.Meta, metaKey.confState, formatConfState(ready.confState ?? log.mark.confState));
   const earlierChanges = [...confChangesIn(log.batches, log.hardState?.commit ?? 0).values()];
@@ -48,24 +45,17 @@ export function membershipAt(
   });
   for (const member of ready.members) store.members.set(member.id, member);
   for (const id of ready.removedMembers) store.removed.add(id);
-  for (const batch of log.batches) {
-    const last = Math.min(batch.lastIndex, lastIndex);
-    for (let index = Math.max(batch.firstIndex, ready.consistentIndex + 1); index <= last; index++) {
-      if (batch.typeOf(index) === EntryType.Normal) applyAttributes(store, batch.dataOf(index));
+  for (const batch of log.between(ready.consistentIndex + 1, lastIndex)) {
+    for (let index = batch.firstIndex; index <= batch.lastIndex; index++) {
+      // Attributes add a learner whose addition this member rejected.
+      const attributes = attributesIn(batch, index);
+      if (attributes !== null) store.setAttributes(attributes.id, attributes.name, attributes.clientURLs);
       if (batch.typeOf(index) === EntryType.ConfChange) store.apply(readConfChange(batch.dataOf(index)));
       if (batch.typeOf(index) === EntryType.ConfChangeV2) store.applyJoint(batch.dataOf(index));
     }
   }
   const members = store.sortedMembers();
-  return { members, removed: store.removed, confState: withLearners(store.confState!, members) };
-}
-
-const request = new RaftRequestFields();
-
-/** Applies an entry if it publishes a member's attributes. That adds a learner whose addition this member rejected. */
-function applyAttributes(store: MembershipStore, data: Uint8Array): void {
-  request.read(data, 0, data.length);
-  if (request.field !== RequestField.ClusterMemberAttrSet) return;
-  const { memberID, memberAttributes } = decodeClusterMemberAttrSetRequest(data, request.start, request.end);
-  store.setAttributes(memberID, memberAttributes?.name ?? "", memberAttributes?.clientUrls ?? []);
+  const last = earlierChanges.at(-1);
+  const hasVacancy = vacancyOf(last) !== null && store.removed.has(last!.nodeId);
+  return { members, removed: store.removed, confState: withLearners(store.confState!, members), hasVacancy };
 }

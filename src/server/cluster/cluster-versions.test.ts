@@ -35,7 +35,7 @@ function firstProposal(
     view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: cluster, downgrade }),
     network: new FakePeers(({ peer, respond }) => {
       const server = others[Number(peer.id) - 2]!;
-      respond(server === null ? null : { value: { server, cluster: "3.6.0", knowsTenants: false } });
+      respond(server === null ? null : { value: { server, cluster: "3.6.0", runsEtcdTs: false, backsUp: false } });
     }),
     barriers: { linearizable: (done) => done(null) } as Barriers,
     timeoutMs: 7000,

@@ -6,6 +6,8 @@
  */
 import {
   replacementOf,
+  type ConfChange,
+  vacancyOf,
   type DowngradeInfo,
   type Member,
   type Membership,
@@ -20,7 +22,11 @@ export interface ClusterState {
   readonly downgrade: DowngradeInfo;
   /** The members of the cluster that this member has just joined. */
   readonly joined?: readonly Member[];
+  /** The members whose removal is committed in the WAL, but perhaps not applied yet. */
+  readonly departed?: ReadonlySet<bigint>;
 }
+
+type Change = Pick<ConfChange, "nodeId" | "context">;
 
 export class ClusterView implements Membership {
   readonly #localId: bigint;
@@ -30,23 +36,41 @@ export class ClusterView implements Membership {
   /** The cluster version, such as "3.7.0", or null until the cluster has one. */
   version: string | null;
   downgrade: DowngradeInfo;
+  /** The removals that name a successor, since the last change that was not a step of such a replacement. */
+  vacancies: readonly NonNullable<ConfChange["context"]>[] = [];
+  #lastChange: Change | null = null;
   readonly #joined: readonly Member[];
+  readonly #departed: ReadonlySet<bigint>;
 
   constructor(localId: bigint, state: ClusterState, servesAsLearner = false) {
-    const { members, removedMembers, clusterVersion, downgrade, joined = [] } = state;
+    const { members, removedMembers, clusterVersion, downgrade, joined = [], departed = new Set<bigint>() } = state;
     this.#servesAsLearner = servesAsLearner;
     this.#localId = localId;
     this.#joined = joined;
+    this.#departed = departed;
     this.version = clusterVersion;
     this.downgrade = downgrade;
     for (const id of removedMembers) this.removed.add(id);
     this.setMembers(members);
   }
 
+  /** The last membership change that has been applied, or null if a snapshot hides it. */
+  get lastChange(): Change | null {
+    return this.#lastChange;
+  }
+  set lastChange(change: Change | null) {
+    this.#lastChange = change;
+    const vacancy = vacancyOf(change);
+    const isRemoval = !change?.context || change.context.onlyIfLearner === true;
+    if (vacancy !== null) this.vacancies = [...this.vacancies, vacancy];
+    else if (isRemoval || !this.vacancies.some(({ member }) => member.id === change.nodeId)) this.vacancies = [];
+  }
+
   /** Replaces the state with that of an installed snapshot. */
   installed({ members, removedMembers, clusterVersion, downgrade }: ClusterState): void {
     this.version = clusterVersion;
     this.downgrade = downgrade;
+    this.lastChange = null;
     this.removed.clear();
     for (const id of removedMembers) this.removed.add(id);
     this.#members = new Map(members.map((member) => [member.id, member]));
@@ -68,13 +92,13 @@ export class ClusterView implements Membership {
   }
   /**
    * The peers that the transport should connect to. Until this member has applied its own addition, these include the
-   * members that it learned of when it joined.
+   * members that it learned of when it joined. A copy that --force-new-cluster has started must not contact its former
+   * peers, which would take it for the original.
    */
   get transportPeers(): readonly Member[] {
-    if (this.local !== undefined) return this.others;
-    const known = new Map([...this.#joined, ...this.others].map((member) => [member.id, member]));
-    known.delete(this.#localId);
-    return [...known.values()];
+    const peers = this.local === undefined ? [...this.#joined, ...this.others] : this.others;
+    const known = new Map(peers.map((member) => [member.id, member]));
+    return [...known.values()].filter(({ id }) => id !== this.#localId && !this.#departed.has(id));
   }
   get replacement(): Replacement | null {
     return replacementOf(this.#members);

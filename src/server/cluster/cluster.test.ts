@@ -3,14 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type EntryBatch } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
-import type { Member } from "../../state/membership/index.js";
+import { formatMember, type Member } from "../../state/membership/index.js";
 import { NoNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
 import { Cluster } from "./cluster.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
-import { emptyConfState } from "../../proto/index.js";
+import { confChangeEntries, ReplayedLog } from "../bootstrap/bootstrap.js";
+import { ConfChangeType, emptyConfState, encodeRaftConfChange } from "../../proto/index.js";
 
 class Harness {
   now = 100_000;
@@ -19,6 +20,7 @@ class Harness {
   readonly proposed: Uint8Array[] = [];
   readonly node = {
     hasPendingConfChange: false,
+    appliedIndex: 100,
     log: { prevIndex: 0 },
     propose: ({ bytes }: EntryBatch) => {
       this.proposed.push(bytes);
@@ -29,7 +31,7 @@ class Harness {
   readonly cluster: Cluster;
   removals = 0;
 
-  constructor() {
+  constructor(log = new ReplayedLog(), removedMembers: bigint[] = []) {
     const { config } = loadConfig([], {}) as { config: Config };
     const members = [1n, 2n, 3n].map((id): Member => {
       return { id, name: "m", peerURLs: [`http://m${id}:1`], clientURLs: [], isLearner: false };
@@ -56,8 +58,8 @@ class Harness {
         requests: { flush: () => {}, readLinearizable: () => {} } as unknown as Requests,
         removed: () => void this.removals++,
       },
-      { members, removedMembers: [], clusterVersion: "3.7.0", downgrade },
-      [],
+      { members, removedMembers, clusterVersion: "3.7.0", downgrade },
+      log,
     );
   }
 
@@ -129,6 +131,21 @@ test("rejects a queued change if too few members remain by the time it is propos
     [errors, harness.proposed],
     [["etcdserver: re-configuration failed due to not enough started members"], []],
   );
+});
+
+test("after a restart, a removal that was rejected is not taken for the last change", () => {
+  const context = formatMember({ id: 3n, name: "", peerURLs: ["http://m3:1"], clientURLs: [], isLearner: false });
+  const add = encodeRaftConfChange({ type: ConfChangeType.AddNode, nodeId: 3n, context });
+  const remove = (nodeId: bigint): Uint8Array => encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId });
+  const lastAfter = (voters: bigint[], ...changes: Uint8Array[]): bigint | undefined => {
+    const log = new ReplayedLog();
+    log.snapshotMark({ index: 9, term: 2, confState: { ...emptyConfState, voters } });
+    log.entriesRecord(confChangeEntries({ term: 2, firstIndex: 10 }, changes));
+    return new Harness(log, [4n]).cluster.view.lastChange?.nodeId;
+  };
+  assert.equal(lastAfter([1n, 2n, 4n], remove(4n), add, remove(4n)), 3n);
+  assert.equal(lastAfter([1n, 2n, 3n], remove(4n)), undefined, "a snapshot hides the first removal");
+  assert.equal(lastAfter([1n, 2n, 4n], add, remove(4n), remove(4n), remove(2n)), 4n);
 });
 
 test("notifies the server when this member is removed, but not when a peer is", () => {

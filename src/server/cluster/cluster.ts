@@ -5,7 +5,7 @@
  *
  * Thread: main.
  */
-import type { EntryBatch, Logger } from "../../platform/base/index.js";
+import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import {
   ErrTimeout,
@@ -19,7 +19,8 @@ import type { PeerNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { Barriers } from "../requests/barriers.js";
-import type { MemberIdentity } from "../bootstrap/bootstrap.js";
+import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
+import type { History } from "../divergence/history.js";
 import { ClusterVersions } from "./cluster-versions.js";
 import { ClusterView, type ClusterState } from "./cluster-view.js";
 import { ConfChanges, type ConfChangeDone } from "./conf-changes.js";
@@ -31,6 +32,7 @@ import { Bids } from "../priority/bids.js";
 import { Readiness } from "./readiness.js";
 import { Replacements } from "./replacements.js";
 import { Replacer } from "./replacer.js";
+import { UsedIds } from "./used-ids.js";
 import { Vacancy } from "./vacancy.js";
 import type { Pauses } from "../raft/pauses.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
@@ -50,6 +52,7 @@ interface ClusterOptions {
   readonly pauses: Pick<Pauses, "isLeaderInDoubt">;
   readonly requests: Requests;
   readonly ids: RequestIdGenerator;
+  readonly history?: Pick<History, "identity">;
   readonly nowMs: () => number;
   readonly wallMs: () => number;
   /** Called when this member has been removed from the cluster. */
@@ -63,6 +66,7 @@ export class Cluster implements TimeoutErrorSource {
   readonly reconfiguration: Reconfiguration;
   readonly replacements: Replacements;
   readonly readiness: Readiness;
+  readonly usedIds: UsedIds;
   readonly bids: Bids;
   readonly survey: PeerSurvey;
   readonly transfer: LeaderTransfer;
@@ -76,8 +80,8 @@ export class Cluster implements TimeoutErrorSource {
   /** When this member last learned of a new leader. */
   #leaderSinceMs = Number.NEGATIVE_INFINITY;
 
-  /** `batches` is the Raft log at startup. */
-  constructor(options: ClusterOptions, state: ClusterState, batches: readonly EntryBatch[]) {
+  /** `log` is the Raft log at startup. */
+  constructor(options: ClusterOptions, state: ClusterState, log: Pick<ReplayedLog, "batches" | "mark">) {
     const { config, identity } = options;
     this.#options = options;
     this.view = new ClusterView(identity.memberId, state, config.serveAsLearner);
@@ -91,8 +95,9 @@ export class Cluster implements TimeoutErrorSource {
     this.bids = new Bids(common);
     this.survey = new PeerSurvey(common);
     this.transfer = new LeaderTransfer({ ...common, bids: this.bids, survey: this.survey });
-    this.readiness = new Readiness({ ...common, clusterId: identity.clusterId });
-    this.#replacer = new Replacer({ ...common, readiness: this.readiness }, batches);
+    const history = config.divergenceCheck ? options.history : undefined;
+    this.readiness = new Readiness({ ...common, history, clusterId: identity.clusterId });
+    this.#replacer = new Replacer({ ...common, readiness: this.readiness }, log.batches);
     const { barriers, leaderCalls } = this;
     this.reconfiguration = new Reconfiguration({
       ...common,
@@ -103,12 +108,27 @@ export class Cluster implements TimeoutErrorSource {
     });
     const { reconfiguration } = this;
     this.replacements = new Replacements({ ...common, confChanges: this.#confChanges, reconfiguration });
+    this.usedIds = new UsedIds(common);
     this.versions = new ClusterVersions({ ...common, barriers, downgradeCheckMs: config.downgradeCheckTime });
     this.downgrades = new Downgrades({ ...common, barriers });
     this.#vacancy = new Vacancy({ ...common, replacements: this.replacements });
-    for (const [index, change] of confChangesIn(batches, options.raft.node.appliedIndex)) {
-      if (change.type === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(index, change.nodeId);
-      this.#vacancy.changed(change);
+    this.#recallChanges(log);
+  }
+
+  /**
+   * Goes through the changes that an earlier process has applied. The Raft log does not record which it has rejected, but
+   * a removal has had an effect only if its member existed before, and is gone now.
+   */
+  #recallChanges({ batches, mark }: Pick<ReplayedLog, "batches" | "mark">): void {
+    const { voters, votersOutgoing, learners } = mark.confState;
+    const ids = new Set([...voters, ...votersOutgoing, ...learners]);
+    for (const [index, change] of confChangesIn(batches, this.#options.raft.node.appliedIndex)) {
+      const { type, nodeId, context } = change;
+      if (type === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(index, nodeId);
+      if (type === ConfChangeType.RemoveNode) {
+        if (!this.view.removed.has(nodeId) || !ids.delete(nodeId)) continue;
+      } else if (type !== ConfChangeType.UpdateNode && context?.isPromote === false) ids.add(nodeId);
+      this.view.lastChange = change;
     }
   }
 
@@ -131,10 +151,10 @@ export class Cluster implements TimeoutErrorSource {
     if (this.view.removed.has(this.#options.identity.memberId)) this.#options.removed();
   }
 
-  /** Whether a started peer runs etcd or an early build of etcd-ts. Null if only one that has not connected might. */
+  /** Whether a started peer runs etcd. Null if only one that has not connected might. */
   get isMixed(): boolean | null {
     const started = this.view.others.filter(({ name }) => name !== "");
-    const support = started.map(({ id }) => this.#options.network.supportsReplacement(id));
+    const support = started.map(({ id }) => this.#options.network.runsEtcdTs(id));
     return support.includes(false) || (support.includes(null) ? null : false);
   }
 
@@ -164,6 +184,7 @@ export class Cluster implements TimeoutErrorSource {
     this.readiness.tick();
     this.#replacer.tick();
     this.#vacancy.tick();
+    this.usedIds.tick();
     this.versions.tick(this.#options.nowMs());
     if (this.#options.config.rejoinAfterLoss) this.#requestPromotion(this.#options.nowMs());
   }
@@ -196,7 +217,10 @@ export class Cluster implements TimeoutErrorSource {
         this.#replacer.membersChanged();
         if (event.rejection === null) {
           this.#options.network.setMembers(this.view.transportPeers);
-          this.#vacancy.changed(event);
+          this.view.lastChange = {
+            nodeId: event.nodeId,
+            context: event.context,
+          };
         }
         if (event.changeType === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(event.index, event.nodeId);
         this.#confChanges.applied(event);
@@ -220,7 +244,6 @@ export class Cluster implements TimeoutErrorSource {
         break;
       case "installed":
         this.view.installed(event);
-        this.#vacancy.changed(null);
         this.#replacer.membersChanged();
         this.syncMembership();
         this.downgrades.applied(event.downgrade);

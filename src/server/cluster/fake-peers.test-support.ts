@@ -8,15 +8,12 @@ interface RecordedRequest {
   readonly respond: (respond: PeerRpcResponse) => void;
 }
 
-export class FakePeers implements Pick<
-  PeerNetwork,
-  "activeSince" | "sendRequest" | "supportsReplacement" | "supportsConditions"
-> {
+export class FakePeers implements Pick<PeerNetwork, "activeSince" | "sendRequest" | "runsEtcdTs"> {
   /** Requests that the test has not responded to yet. */
   readonly pending: RecordedRequest[] = [];
   /** The time since which each peer has been connected, by member ID. */
   readonly active = new Map<bigint, number>();
-  /** Whether each peer that has ever connected supports replacement and conditions, by member ID. */
+  /** Whether each peer that has ever connected runs etcd-ts, by member ID. */
   readonly support = new Map<bigint, boolean>();
   readonly #onRequest: ((request: RecordedRequest) => void) | undefined;
 
@@ -32,12 +29,8 @@ export class FakePeers implements Pick<
     else this.#onRequest(recorded);
   }
 
-  supportsReplacement(id: bigint): boolean | null {
+  runsEtcdTs(id: bigint): boolean | null {
     return this.support.get(id) ?? null;
-  }
-
-  supportsConditions(id: bigint): boolean {
-    return this.support.get(id) === true;
   }
 
   activeSince(id: bigint): number | null {

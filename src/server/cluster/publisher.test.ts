@@ -3,11 +3,12 @@ import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { loadConfig, type Config } from "../../platform/config/index.js";
 import { decodeAlarmRequest } from "../../proto/index.js";
+import { diskAlarmIdOf } from "../../state/membership/index.js";
 import { Publisher } from "./publisher.js";
 
 const timeoutMs = 7000;
 
-function createHarness(clusterVersion: string | null = "3.7.0", shortage = { isSet: false }) {
+function createHarness(clusterVersion: string | null = "3.7.0") {
   const proposed: { field: number; message: Uint8Array }[] = [];
   const { config } = loadConfig([], {}) as { config: Config };
   const publisher = new Publisher(
@@ -16,7 +17,6 @@ function createHarness(clusterVersion: string | null = "3.7.0", shortage = { isS
       identity: { memberId: 7n, clusterId: 9n },
       logger: silentLogger,
       timeoutMs,
-      shortage,
       requests: { proposeInternal: (field, message) => void proposed.push({ field, message }) },
     },
     clusterVersion,
@@ -80,77 +80,27 @@ test("the member is capable once the cluster has a version, not before", async (
   assert.equal(await isCapable(createHarness("3.6.0").publisher), true, "the version was set before this start");
 });
 
-test("raises NOSPACE while the disk is nearly full, raises it again if disarmed, and clears it when space returns", () => {
-  const { publisher, actions } = createHarness();
-  publisher.membersChanged([self]);
-  publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
-  publisher.updateDiskAlarm({ low: true, isRaised: true, isOverQuota: false });
-  assert.deepEqual(actions(), [1]);
-  publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
-  assert.deepEqual(actions(), [1, 1]);
-  publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
-  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
-  publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
-  assert.deepEqual(actions(), [1, 1, 2], "does not clear a later alarm that it did not raise");
-});
-
-test("clears NOSPACE that was proposed but not yet active when space returns", () => {
-  const { publisher, actions } = createHarness();
-  publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
-  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
-  assert.deepEqual(actions(), [1, 2]);
-});
-
-test("clears NOSPACE again if it becomes active late and the first attempt was lost, unless it is for the quota", () => {
-  for (const [isOverQuota, expected] of [
-    [false, [1, 2, 2]],
-    [true, [1, 2, 1]],
+test("the disk alarm follows the disk, whatever the member has proposed before", () => {
+  const { publisher, proposed, actions } = createHarness();
+  for (const [state, expected] of [
+    [{ low: false, isRaised: true }, [2]],
+    [{ low: true, isRaised: false }, [1]],
+    [{ low: true, isRaised: true }, []],
+    [{ low: true, isRaised: false }, [1]],
+    [{ low: false, isRaised: false, isBehind: true }, [2]],
+    [{ low: false, isRaised: false }, []],
+    [{ low: false, isRaised: true }, [2]],
   ] as const) {
-    const { publisher, actions } = createHarness();
-    publisher.membersChanged([self]);
-    publisher.updateDiskAlarm({ low: true, isRaised: false, isOverQuota: false });
-    publisher.tick(100 * timeoutMs);
-    publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
-    if (isOverQuota) publisher.raiseNoSpace();
-    publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota });
-    assert.deepEqual(actions(), expected);
+    proposed.length = 0;
+    publisher.updateDiskAlarm(state);
+    assert.deepEqual(actions(), expected, JSON.stringify(state));
   }
 });
 
-test("clears NOSPACE that becomes active after a member that is behind has tried to clear it", () => {
-  const { publisher, actions } = createHarness();
-  const unseen = { low: false, isRaised: false, isOverQuota: false };
-  publisher.membersChanged([self]);
-  for (const change of [{ low: true }, { isBehind: true }, { isBehind: true }, {}, { isRaised: true }])
-    publisher.updateDiskAlarm({ ...unseen, ...change });
-  assert.deepEqual(actions(), [1, 2, 2, 2]);
-});
-
-test("clears the previous run's disk NOSPACE alarm once it is applied, if there is space", () => {
-  const shortage = { isSet: true };
-  const { publisher, actions } = createHarness("3.7.0", shortage);
-  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
-  publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
-  assert.deepEqual([actions(), shortage.isSet], [[2], true]);
-  publisher.membersChanged([self]);
-  publisher.updateDiskAlarm({ low: false, isRaised: false, isOverQuota: false });
-  assert.equal(shortage.isSet, false);
-});
-
-test("clears the previous run's alarm although it is committed after this run's attributes", () => {
-  const { publisher, actions } = createHarness("3.7.0", { isSet: true });
-  publisher.membersChanged([self]);
-  for (const isRaised of [false, true]) publisher.updateDiskAlarm({ low: false, isRaised, isOverQuota: false });
-  assert.deepEqual(actions(), [2]);
-});
-
-test("attributes an alarm found at startup to the disk only if the quota does not explain it", () => {
-  const disk = createHarness();
-  disk.publisher.updateDiskAlarm({ low: true, isRaised: true, isOverQuota: false });
-  disk.publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: false });
-  assert.deepEqual(disk.actions(), [2]);
-  const quota = createHarness();
-  quota.publisher.updateDiskAlarm({ low: true, isRaised: true, isOverQuota: true });
-  quota.publisher.updateDiskAlarm({ low: false, isRaised: true, isOverQuota: true });
-  assert.deepEqual(quota.actions(), []);
+test("a member never clears another alarm than that for its disk", () => {
+  const { publisher, proposed } = createHarness();
+  publisher.raiseNoSpace();
+  publisher.updateDiskAlarm({ low: false, isRaised: true });
+  const ids = proposed.map(({ message }) => decodeAlarmRequest(message).memberID);
+  assert.deepEqual(ids, [7n, diskAlarmIdOf(7n)]);
 });

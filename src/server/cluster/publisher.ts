@@ -6,9 +6,8 @@
  */
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
-import { memberIdText, type Member } from "../../state/membership/index.js";
+import { diskAlarmIdOf, memberIdText, type Member } from "../../state/membership/index.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
-import type { LowDiskMark } from "../disk/low-disk-mark.js";
 import type { Requests } from "../requests/requests.js";
 import { encodeAlarmRequest, encodeClusterMemberAttrSetRequest, RequestField } from "../../proto/index.js";
 
@@ -23,19 +22,13 @@ interface PublisherOptions {
   /** How long to wait for a proposal to be applied before repeating it. */
   readonly timeoutMs: number;
   readonly requests: Pick<Requests, "proposeInternal">;
-  /**
-   * Persists that NOSPACE was raised for lack of disk space. Without it, an alarm from the previous run stays until an
-   * operator disarms it.
-   */
-  readonly shortage?: Pick<LowDiskMark, "isSet">;
 }
 
 /** The inputs from which `updateDiskAlarm` decides whether to raise or clear the alarm. */
 export interface DiskState {
   readonly low: boolean;
-  /** Whether NOSPACE is active for this member. */
+  /** Whether this member's disk alarm is active. */
   readonly isRaised: boolean;
-  readonly isOverQuota: boolean;
   /** Whether the member has dropped entries, so that the alarm may be active without its knowledge. */
   readonly isBehind?: boolean;
 }
@@ -54,23 +47,9 @@ export class Publisher {
   #isPublished = false;
   #publishedMs = Number.NEGATIVE_INFINITY;
   #hasLeader = false;
-  /** Whether NOSPACE was raised for lack of disk space, as opposed to the quota. */
-  readonly #shortage: Pick<LowDiskMark, "isSet">;
-  /**
-   * Whether the last poll proposed the alarm. That proposal may still be applied, and any later proposal is ordered
-   * after it.
-   */
-  #isRaising = false;
-  /**
-   * Whether an alarm was proposed for the disk, and has not been seen since. It may wait for a quorum for any time, also
-   * at a peer while this member restarts.
-   */
-  #isAlarmPending: boolean;
 
   constructor(options: PublisherOptions, clusterVersion: string | null) {
     this.#options = options;
-    this.#shortage = options.shortage ?? { isSet: false };
-    this.#isAlarmPending = this.#shortage.isSet;
     this.published = new Promise((resolve) => {
       this.#resolvePublished = resolve;
     });
@@ -129,41 +108,29 @@ export class Publisher {
 
   /** Raises NOSPACE for this member. Until an operator disarms it, writes are rejected and reads continue. */
   raiseNoSpace(): void {
-    this.#shortage.isSet = false;
-    this.#proposeNoSpaceAlarm(alarmActivate);
+    this.#proposeNoSpaceAlarm(alarmActivate, this.#options.identity.memberId);
   }
 
   /**
-   * Raises NOSPACE while the disk is nearly full, and raises it again if an operator disarms it or the proposal is
-   * lost. Clears the alarm once there is space, unless it was raised for the quota.
+   * Makes this member's disk alarm follow the state of its disk. This is called after every poll, so it also corrects a
+   * proposal that was lost or applied late, and an operator's disarm.
    */
-  updateDiskAlarm({ low, isRaised, isOverQuota, isBehind = false }: DiskState): void {
-    const { logger } = this.#options;
-    const mayBeRaised = isRaised || isBehind || this.#isRaising;
-    this.#isRaising = low && !isRaised;
-    if (low || isRaised) this.#isAlarmPending = !isRaised;
-    if (low) {
-      if (!isRaised) logger.warn("the disk is nearly full; raising alarm");
-      if (!isRaised) this.#proposeNoSpaceAlarm(alarmActivate);
-      if (!isRaised || !isOverQuota) this.#shortage.isSet = true;
-    } else if (this.#shortage.isSet) {
-      if (isRaised || isBehind) logger.info("disk space is available again; clearing alarm");
-      if (mayBeRaised) this.#proposeNoSpaceAlarm(alarmDeactivate);
-      // Until this member is published, the previous run's alarm may still be in the unapplied part of the log.
-      // This run's may still be on its way, and the proposal that clears it may be lost.
-      if (!isRaised && !isBehind && this.#isPublished && !this.#isAlarmPending) this.#shortage.isSet = false;
-    }
+  updateDiskAlarm({ low, isRaised, isBehind = false }: DiskState): void {
+    const { logger, identity } = this.#options;
+    if (low ? isRaised : !isRaised && !isBehind) return;
+    if (low) logger.warn("the disk is nearly full; raising alarm");
+    else if (isRaised) logger.info("disk space is available again; clearing alarm");
+    this.#proposeNoSpaceAlarm(low ? alarmActivate : alarmDeactivate, diskAlarmIdOf(identity.memberId));
   }
 
   get #clientUrls(): readonly string[] {
     return this.#options.config.advertiseClientUrls.map((url) => url.text);
   }
 
-  #proposeNoSpaceAlarm(action: number): void {
-    const { identity, requests } = this.#options;
-    requests.proposeInternal(
+  #proposeNoSpaceAlarm(action: number, memberID: bigint): void {
+    this.#options.requests.proposeInternal(
       RequestField.Alarm,
-      encodeAlarmRequest({ action, memberID: identity.memberId, alarm: alarmNoSpace }),
+      encodeAlarmRequest({ action, memberID, alarm: alarmNoSpace }),
     );
   }
 

@@ -1,12 +1,13 @@
 /**
- * Decides whether a learner is ready to vote: it has applied the Raft log, and reaches the voters without a relay. Only
- * the learner knows either, so the member that decides asks it.
+ * Decides whether a learner is ready to vote: it has applied the Raft log, has the ID of the lineage, and reaches the
+ * voters without a relay. Only the learner knows these, so the member that decides asks it.
  *
  * Thread: main.
  */
 import type { PeerNetwork, PeerRpcRequest, ReadinessReport } from "../../peer/index.js";
 import type { RaftNode } from "../../raft/index.js";
 import { memberIdText, type Member } from "../../state/membership/index.js";
+import type { History } from "../divergence/history.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { ClusterView } from "./cluster-view.js";
 
@@ -21,6 +22,8 @@ interface ReadinessOptions {
   readonly view: ClusterView;
   readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest">;
   readonly raft: Pick<RaftLoop, "commitIndex" | "storedIndex"> & { readonly node: Pick<RaftNode, "progress"> };
+  /** Undefined with --divergence-check=false. */
+  readonly history?: Pick<History, "identity"> | undefined;
   readonly nowMs: () => number;
 }
 
@@ -36,9 +39,9 @@ function missingStep({ name }: Member, report: ReadinessReport | null, commitInd
   if (name === "") return "start";
   if (report === null) return "respond at its peer URL";
   if (report.unreached.length > 0) return `reach the peer URL of ${report.unreached.map(memberIdText).join(" and ")}`;
-  return report.appliedIndex < commitIndex
-    ? `catch up: applied ${report.appliedIndex} of ${commitIndex} entries`
-    : null;
+  if (report.appliedIndex < commitIndex) return `catch up: applied ${report.appliedIndex} of ${commitIndex} entries`;
+  // A member that is down now would not recognize a cluster whose new voters had formed another ID.
+  return report.lacksLineage === true ? "obtain the ID of the lineage" : null;
 }
 
 export class Readiness {
@@ -51,15 +54,18 @@ export class Readiness {
 
   /** Asks `member` for a report, and passes the result of `missingStep` to `done`. */
   check(member: Member, done: (step: string | null) => void): void {
-    const { localId, network, raft } = this.#options;
+    const { history, localId, network, raft } = this.#options;
     const index = raft.commitIndex;
-    const conclude = (report: ReadinessReport | null): void => done(missingStep(member, report, index));
+    // A cluster whose other members run etcd has no lineage to obtain.
+    const waiver = (history?.identity.length ?? 0) === 0 && { lacksLineage: false };
+    const conclude = (report: ReadinessReport | null): void =>
+      done(missingStep(member, report && { ...report, ...waiver }, index));
     const request = { topic: "readiness", index, voters: this.#votersToReach(member.id) } as const;
     if (member.id === localId) return this.report(request, conclude);
     network.sendRequest(member, request, (response) => {
       if (response === null || "error" in response) return conclude(null);
       if (response.value !== null) return conclude(response.value);
-      // etcd and earlier releases make no report. They serve this request after a linearizable read.
+      // etcd makes no report. It serves this request after a linearizable read.
       network.sendRequest(member, { topic: "downgradeEnabled" }, (read) =>
         conclude(read !== null && "value" in read ? { appliedIndex: index, unreached: [] } : null),
       );
@@ -81,7 +87,9 @@ export class Readiness {
   report({ index, voters }: PeerRpcRequest<"readiness">, done: (report: ReadinessReport) => void): void {
     const resume = (): void => {
       const appliedIndex = this.#options.raft.storedIndex;
-      this.#findUnreached(appliedIndex < index ? [] : voters, (unreached) => done({ appliedIndex, unreached }));
+      this.#findUnreached(appliedIndex < index ? [] : voters, (unreached) =>
+        done({ appliedIndex, unreached, lacksLineage: this.#options.history?.identity.length === 0 }),
+      );
     };
     if (this.#options.raft.storedIndex >= index || this.#waiting.size >= waitingReportsMax) resume();
     else this.#waiting.add({ index, deadlineMs: this.#options.nowMs() + catchUpMsMax, resume });

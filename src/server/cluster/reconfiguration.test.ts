@@ -253,7 +253,7 @@ test("removes no member for a replacement or a rejoin if a peer would reject the
   const harness = new Harness([...three, replica]);
   harness.peers.active.set(2n, 0);
   replace(harness, 3n, "http://m3:1");
-  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"], formerId: 3n }, harness.recordResult);
   assert.deepEqual([harness.results, harness.proposed], [[tooMany, tooMany], []]);
 });
 
@@ -261,7 +261,7 @@ test("a read replica, even one that is down, prevents neither a replacement nor 
   const harness = withPeers([...three, replica], 2n);
   replace(harness, 3n, "http://n:1");
   assert.ok(contextOf(harness).maxLearners! >= 2);
-  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"], formerId: 3n }, harness.recordResult);
   const members = [member(1n), member(2n), replica];
   harness.view.setMembers(members);
   harness.proposed[1]!.done({ members, error: null });
@@ -284,6 +284,7 @@ test("a repeated replacement of a removed member accepts only its own successor,
 test("continues a replacement in place that was interrupted after the removal, even next to a read replica", () => {
   const harness = withPeers(three, 2n);
   harness.view.setMembers([...three.slice(0, 2), replica]);
+  harness.view.lastChange = { nodeId: 3n, context: null };
   replace(harness, 3n, "http://m3:1", true);
   assert.equal(contextOf(harness).member.id, successorIdOf(3n, ["http://m3:1"], new Set()));
   assert.equal(harness.proposed[0]!.change.validate!(), null);
@@ -306,12 +307,28 @@ test("abandons a replacement only while the new member is a learner", () => {
 
 test("the removal for a rejoin names the successor, unless a peer runs etcd", () => {
   const harness = withPeers(three, 2n);
-  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"], formerId: 3n }, harness.recordResult);
   const { member: successor, replaces } = contextOf(harness);
   assert.deepEqual([successor.id, replaces], [successorIdOf(3n, ["http://m3:1"], new Set()), 3n]);
   harness.peers.support.set(2n, false);
-  harness.replacements.rejoin({ peerURLs: ["http://m3:1"] }, harness.recordResult);
+  harness.replacements.rejoin({ peerURLs: ["http://m3:1"], formerId: 3n }, harness.recordResult);
   assert.equal(harness.proposed[1]!.change.context.length, 0);
+});
+
+test("the removal of a replacement's new member that has lost its data names the next one", () => {
+  const url = "http://n:1";
+  const lost = member(successorIdOf(3n, [url], new Set()), { peerURLs: [url], isLearner: true });
+  const harness = withPeers([member(1n), member(2n), member(3n, { replacedBy: lost.id }), lost], 2n, 3n);
+  harness.replacements.rejoin({ peerURLs: [url], formerId: lost.id }, harness.recordResult);
+  const context = contextOf(harness);
+  const nextId = successorIdOf(3n, [url], new Set([lost.id]));
+  assert.deepEqual([context.member.id, context.replaces, context.onlyIfLearner], [nextId, 3n, true]);
+  harness.view.setMembers(three);
+  harness.view.lastChange = { nodeId: lost.id, context };
+  replace(harness, lost.id, url, true);
+  assert.deepEqual(harness.results, ["member not found"], "--resume finds no voter's place to fill");
+  harness.proposed[0]!.done({ members: three, error: null });
+  assert.equal(contextOf(harness).member.id, nextId);
 });
 
 test("removes its learner again if another replacement was committed first", () => {
@@ -326,13 +343,35 @@ test("removes its learner again if another replacement was committed first", () 
   assert.match(harness.results.join(), /a member is being replaced/);
 });
 
-for (const isLearner of [true, false]) {
-  test(`a rejoin does not remove an unstarted ${isLearner ? "learner" : "voter"} whose ID the caller may use`, () => {
-    const added = { ...member(3n), name: "", clientURLs: [], isLearner };
-    const harness = withPeers([member(1n), member(2n), added], 2n);
-    harness.replacements.rejoin({ peerURLs: added.peerURLs, keepsUnstarted: true }, harness.recordResult);
-    assert.deepEqual([harness.results, harness.proposed.length], [["unhealthy cluster"], 0]);
-    harness.replacements.rejoin({ peerURLs: added.peerURLs }, harness.recordResult);
-    assert.equal(harness.proposed[0]?.change.nodeId, 3n);
-  });
-}
+test("--resume adds a member only if nothing has followed the removal", () => {
+  const named = member(successorIdOf(3n, ["http://m3:1"], new Set()), { peerURLs: ["http://m3:1"] });
+  const cases = {
+    "the removal names a successor at another URL": [
+      [],
+      { nodeId: 3n, context: { member: named, isPromote: false, replaces: 3n } },
+    ],
+    "the member has rejoined": [[named], { nodeId: named.id, context: null }],
+    "a member was added by hand": [[member(9n)], { nodeId: 9n, context: null }],
+    "a snapshot hides the last change": [[member(9n)], null],
+  } as const;
+  for (const [name, [added, lastChange]] of Object.entries(cases)) {
+    const harness = withPeers(three, 2n);
+    harness.view.setMembers([member(1n), member(2n), ...added]);
+    harness.view.lastChange = lastChange;
+    replace(harness, 3n, "http://n:1", true);
+    assert.deepEqual([harness.results, harness.proposed], [["member not found"], []], name);
+  }
+});
+
+test("a rejoin removes only the member that it names, and none that runs or is being replaced", () => {
+  const rejoin = (harness: Harness, formerId: bigint): unknown => {
+    harness.replacements.rejoin({ peerURLs: ["http://m3:1"], formerId }, harness.recordResult);
+    assert.deepEqual(harness.proposed, []);
+    return harness.results.join();
+  };
+  assert.equal(rejoin(withPeers(three, 2n), 9n), "ok");
+  assert.equal(rejoin(withPeers(three.slice(0, 2), 2n), 3n), "member not found");
+  assert.match(String(rejoin(withPeers(three, 2n, 3n), 3n)), /running/);
+  const replaced = [member(1n), member(2n), member(3n, { replacedBy: 4n }), replica];
+  assert.match(String(rejoin(withPeers(replaced, 2n), 3n)), /being replaced/);
+});

@@ -57,7 +57,7 @@ interface ReconfigurationOptions {
   /** --max-learners. */
   readonly learnersMax: number;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest" | "supportsConditions">;
+  readonly network: Pick<PeerNetwork, "activeSince" | "sendRequest" | "runsEtcdTs">;
   readonly barriers: Barriers;
   readonly leaderCalls: LeaderCalls;
   readonly nowMs: () => number;
@@ -70,6 +70,12 @@ interface ReconfigurationOptions {
 
 /** Receives the outcome of an addition, with the new member. */
 export type AddDone = (outcome: ConfChangeOutcome, added: Member | null) => void;
+
+/** A learner that a removal names, and the extensions of its context. */
+export interface Successor {
+  readonly member: Member;
+  readonly terms: { readonly replaces: bigint; readonly maxLearners: number };
+}
 
 export class Reconfiguration {
   readonly #options: ReconfigurationOptions;
@@ -94,11 +100,14 @@ export class Reconfiguration {
     return { id, name: "", peerURLs, clientURLs: [], isLearner };
   }
 
-  /** Adds `member`. The entry for a learner states the limit, so that no member's own flag decides its outcome. */
-  addMember(member: Member, maxLearners: number, done: ConfChangeDone): CancelWait {
+  /**
+   * Adds `member`. The entry for a learner states the limit, so that no member's own flag decides its outcome. A learner
+   * that takes the place of a removed member (`isSuccessor`) is added however healthy the cluster is.
+   */
+  addMember(member: Member, maxLearners: number, done: ConfChangeDone, { isSuccessor = false } = {}): CancelWait {
     const { confChanges, strict, view } = this.#options;
     const { id: nodeId, isLearner } = member;
-    const checkHealth = (): EtcdError | null => (strict ? this.#validateAdd(isLearner) : null);
+    const checkHealth = (): EtcdError | null => (strict && !isSuccessor ? this.#validateAdd(isLearner) : null);
     const error = checkHealth();
     if (error !== null) return this.reject(done, error, "member add", nodeId);
     const type = isLearner ? ConfChangeType.AddLearnerNode : ConfChangeType.AddNode;
@@ -132,9 +141,12 @@ export class Reconfiguration {
     return id === replacement?.oldId || id === replacement?.newId;
   }
 
-  remove(id: bigint, done: ConfChangeDone, context: Uint8Array = new Uint8Array(0)): CancelWait {
+  /** Removes a member. Any leader then adds `successor`, unless the caller does so first. See `Vacancy`. */
+  remove(id: bigint, done: ConfChangeDone, successor?: Successor): CancelWait {
     const { replacement } = this.#options.view;
-    if (replacement?.newId === id && replacement.stage === "catchingUp") return this.#abandon(replacement, done);
+    if (replacement?.newId === id && replacement.stage === "catchingUp")
+      return this.#abandon(replacement, done, successor);
+    const context = successor ? formatContext(successor.member, successor.terms) : new Uint8Array(0);
     const validate = (): EtcdError | null => this.#validateRemove(id);
     const error = validate();
     if (error !== null) return this.reject(done, error, "member remove", id);
@@ -145,17 +157,20 @@ export class Reconfiguration {
    * Removes the new member of a replacement, which the leader may be making a voter at this moment. A follower's view
    * can be out of date, so its entry must carry the condition that the member is still a learner.
    */
-  #abandon({ oldId, newId }: Replacement, done: ConfChangeDone): CancelWait {
+  #abandon({ oldId, newId }: Replacement, done: ConfChangeDone, successor?: Successor): CancelWait {
     const { confChanges, network, raft, view } = this.#options;
     const validate = (): EtcdError | null => {
       if (view.members.get(newId)?.isLearner === false) return new ErrNoReplacement();
       // The condition can fail only after the old member has lost its vote.
       const isObserved = view.others.every(
-        ({ id, isLearner }) => isLearner || id === oldId || network.supportsConditions(id),
+        ({ id, isLearner }) => isLearner || id === oldId || network.runsEtcdTs(id) === true,
       );
       return raft.isLeader || isObserved ? null : new ErrNotLeader();
     };
-    const context = formatContext(view.members.get(newId)!, { onlyIfLearner: true });
+    const context = formatContext(successor?.member ?? view.members.get(newId)!, {
+      ...successor?.terms,
+      onlyIfLearner: true,
+    });
     return confChanges.propose({ type: ConfChangeType.RemoveNode, nodeId: newId, context, validate }, done);
   }
 

@@ -13,7 +13,6 @@ import {
   ErrReplacedRunning,
   ErrReplacementInProgress,
   ErrTooManyLearners,
-  ErrUnhealthy,
   replacementUnsupportedError,
   successorDownError,
   type EtcdError,
@@ -21,22 +20,23 @@ import {
 import { ConfChangeType, type ReplaceRequest } from "../../proto/index.js";
 import {
   formatContext,
-  hasStarted,
   memberIdText,
   parsePeerUrls,
   successorIdOf,
+  urlsOf,
+  vacancyOf,
   type Member,
 } from "../../state/membership/index.js";
 import type { ClusterView } from "./cluster-view.js";
 import { noopCancel, rejected, type CancelWait, type ConfChangeDone, type ConfChanges } from "./conf-changes.js";
-import type { AddDone, Reconfiguration } from "./reconfiguration.js";
+import type { AddDone, Reconfiguration, Successor } from "./reconfiguration.js";
 
 interface ReplacementsOptions {
   readonly localId: bigint;
   /** --max-learners. */
   readonly learnersMax: number;
   readonly view: ClusterView;
-  readonly network: Pick<PeerNetwork, "activeSince" | "supportsConditions" | "supportsReplacement">;
+  readonly network: Pick<PeerNetwork, "activeSince" | "runsEtcdTs">;
   readonly confChanges: Pick<ConfChanges, "propose">;
   readonly reconfiguration: Reconfiguration;
 }
@@ -63,7 +63,7 @@ export class Replacements {
     };
     return reconfiguration.afterCatchUp(fail, () => {
       if (this.#successorOf(oldId, urls) !== undefined) finish({ error: null });
-      else if (inPlace && view.removed.has(oldId)) this.#addLearner(this.#newSuccessor(oldId, urls), finish);
+      else if (inPlace && this.#isVacant(oldId, urls)) this.#addLearner(this.#newSuccessor(oldId, urls), finish);
       else return this.#begin(oldId, this.#newSuccessor(oldId, urls), finish);
       return noopCancel;
     });
@@ -80,21 +80,53 @@ export class Replacements {
     });
   }
 
-  /** Removes the member with these peer URLs, which has lost its data, and adds a learner in its place. */
-  rejoin({ peerURLs, keepsUnstarted = false }: Omit<PeerRpcRequest<"replaceMember">, "topic">, done: AddDone): void {
-    const { reconfiguration } = this.#options;
-    const urls = parsePeerUrls(peerURLs);
-    if (urls === null) return done(rejected(new ErrMemberBadUrls()), null);
-    const previous = this.#memberAt(urls);
-    // The caller's member list is out of date. It joins under this ID once it has a current one.
-    if (keepsUnstarted && previous !== undefined && !hasStarted(previous))
-      return done(rejected(new ErrUnhealthy()), null);
-    const learner =
-      previous === undefined ? reconfiguration.newMember(urls, true) : this.#newSuccessor(previous.id, urls);
-    const finish: ConfChangeDone = (outcome) => done(outcome, learner);
-    if (previous === undefined) this.#addLearner(learner, finish);
-    else if (previous.isLearner || this.#hasRoom) this.#replaceInPlace(previous.id, learner, finish);
-    else finish(rejected(new ErrTooManyLearners()));
+  /**
+   * Removes the member with these peer URLs, which has lost its data, and adds a learner in its place. A request that
+   * is repeated or delayed changes nothing, because the member then has another ID than `formerId`.
+   */
+  rejoin({ peerURLs, formerId }: Omit<PeerRpcRequest<"replaceMember">, "topic">, done: AddDone): void {
+    const { reconfiguration, view } = this.#options;
+    const fail: ConfChangeDone = (outcome) => done(outcome, null);
+    reconfiguration.afterCatchUp(fail, () => {
+      const former = this.#memberAt(peerURLs);
+      if (former === undefined) return reconfiguration.reject(fail, new ErrMemberNotFound());
+      if (former.id === (formerId ?? former.id)) this.#replaceLost(former, done);
+      else done({ members: [...view.members.values()], error: null }, former);
+      return noopCancel;
+    });
+  }
+
+  #replaceLost({ id, peerURLs, isLearner, replacedBy }: Member, done: AddDone): void {
+    const { reconfiguration, view } = this.#options;
+    const { replacement } = view;
+    if (this.#isRunning(id)) return done(rejected(new ErrReplacedRunning()), null);
+    // The operator has chosen another member to take this one's place.
+    if (replacedBy !== undefined) return done(rejected(new ErrReplacementInProgress()), null);
+    if (!isLearner && !this.#hasRoom) return done(rejected(new ErrTooManyLearners()), null);
+    if (replacement?.newId === id) {
+      const error = this.#checkSupport(replacement.oldId);
+      if (error !== null) return done(rejected(error), null);
+      const restart: ConfChangeDone = (outcome) =>
+        outcome.error === null
+          ? this.start({ ID: replacement.oldId, peerURLs: [...peerURLs], inPlace: false }, done)
+          : done(outcome, null);
+      const learner = this.#newSuccessor(replacement.oldId, peerURLs, new Set([...view.removed, id]));
+      reconfiguration.remove(id, restart, this.#asSuccessor(replacement.oldId, learner));
+    } else {
+      const learner = this.#newSuccessor(id, peerURLs);
+      this.#replaceInPlace(id, learner, (outcome) => done(outcome, learner));
+    }
+  }
+
+  /**
+   * Returns whether the removal of `oldId` is known to be the last change, and names no successor at other URLs. Any later
+   * change may have filled its place, or have chosen another size for the cluster.
+   */
+  #isVacant(oldId: bigint, peerURLs: readonly string[]): boolean {
+    const { lastChange, removed } = this.#options.view;
+    // The removal of a replacement's new member leaves the old one in its place.
+    if (!removed.has(oldId) || lastChange?.nodeId !== oldId || lastChange.context?.onlyIfLearner) return false;
+    return urlsOf(vacancyOf(lastChange)?.member ?? { peerURLs }) === urlsOf({ peerURLs });
   }
 
   #begin(oldId: bigint, learner: Member, done: ConfChangeDone): CancelWait {
@@ -107,7 +139,7 @@ export class Replacements {
       this.#replaceInPlace(oldId, learner, done);
       return noopCancel;
     }
-    const context = formatContext(learner, { replaces: oldId, maxLearners: this.learnersMax });
+    const context = formatContext(learner, this.#asSuccessor(oldId, learner).terms);
     const change = { type: ConfChangeType.AddLearnerNode, nodeId: learner.id, context, validate };
     return confChanges.propose(change, (outcome) => {
       if (outcome.error !== null || this.#successorOf(oldId, learner.peerURLs) !== undefined) return done(outcome);
@@ -120,30 +152,37 @@ export class Replacements {
   #replaceInPlace(oldId: bigint, learner: Member, done: ConfChangeDone): void {
     const add: ConfChangeDone = (outcome) => {
       // An earlier attempt may already have removed the old member.
-      if (outcome.error === null || (outcome.error as object) instanceof ErrMemberNotFound)
-        this.#addLearner(learner, done);
+      if (this.#isVacant(oldId, learner.peerURLs) || outcome.error === null) this.#addLearner(learner, done);
       else done(outcome);
     };
-    // See `Vacancy`.
-    const context = formatContext(learner, { replaces: oldId, maxLearners: this.learnersMax });
-    this.#options.reconfiguration.remove(oldId, add, this.#areConditionsObserved ? context : undefined);
+    const successor = this.#areConditionsObserved ? this.#asSuccessor(oldId, learner) : undefined;
+    this.#options.reconfiguration.remove(oldId, add, successor);
+  }
+
+  #asSuccessor(oldId: bigint, member: Member): Successor {
+    return { member, terms: { replaces: oldId, maxLearners: this.learnersMax } };
   }
 
   #addLearner(learner: Member, done: ConfChangeDone): void {
-    this.#options.reconfiguration.addMember(learner, this.learnersMax, done);
+    this.#options.reconfiguration.addMember(learner, this.learnersMax, done, { isSuccessor: true });
   }
 
   /** Unlike an addition, this needs no spare voter, because the size of a quorum stays the same. */
   #validate(oldId: bigint, isInPlace: boolean): EtcdError | null {
-    const { network, view } = this.#options;
+    const { view } = this.#options;
     const old = view.members.get(oldId);
     if (old === undefined) return new ErrMemberNotFound();
     if (view.replacement !== null) return new ErrReplacementInProgress();
     if (old.isLearner) return new ErrReplacedNotVoter();
     if (!this.#hasRoom) return new ErrTooManyLearners();
     if (isInPlace) return this.#isRunning(oldId) ? new ErrReplacedRunning() : null;
+    return this.#checkSupport(oldId);
+  }
+
+  #checkSupport(oldId: bigint): EtcdError | null {
+    const { network, view } = this.#options;
     for (const { id, name, isLearner } of view.others) {
-      const isSupported = network.supportsReplacement(id);
+      const isSupported = network.runsEtcdTs(id);
       // The quorum does not need these members. Should one return without support, the transport rejects it.
       if (isSupported === true || ((id === oldId || isLearner) && !this.#isRunning(id))) continue;
       return replacementUnsupportedError(name === "" ? memberIdText(id) : name, isSupported !== null);
@@ -164,7 +203,7 @@ export class Replacements {
 
   get #areConditionsObserved(): boolean {
     const { network, view } = this.#options;
-    return view.others.every(({ id }) => !this.#isRunning(id) || network.supportsConditions(id));
+    return view.others.every(({ id }) => !this.#isRunning(id) || network.runsEtcdTs(id) === true);
   }
 
   get #hasRoom(): boolean {
@@ -175,9 +214,8 @@ export class Replacements {
     return id === this.#options.localId || this.#options.network.activeSince(id) !== null;
   }
 
-  #newSuccessor(oldId: bigint, urls: readonly string[]): Member {
-    const { reconfiguration, view } = this.#options;
-    return { ...reconfiguration.newMember(urls, true), id: successorIdOf(oldId, urls, view.removed) };
+  #newSuccessor(oldId: bigint, urls: readonly string[], removed = this.#options.view.removed): Member {
+    return { ...this.#options.reconfiguration.newMember(urls, true), id: successorIdOf(oldId, urls, removed) };
   }
 
   /** Returns the member with these URLs, if it is replacing `oldId` or has done so. */
@@ -188,8 +226,7 @@ export class Replacements {
     return found?.id === id ? found : undefined;
   }
 
-  #memberAt(urls: readonly string[]): Member | undefined {
-    const members = [...this.#options.view.members.values()];
-    return members.find(({ peerURLs }) => peerURLs.toSorted().join() === urls.toSorted().join());
+  #memberAt(peerURLs: readonly string[]): Member | undefined {
+    return [...this.#options.view.members.values()].find((member) => urlsOf(member) === urlsOf({ peerURLs }));
   }
 }

@@ -23,7 +23,7 @@ function harness(members: readonly Member[], batches: readonly EntryBatch[] = []
   const progress = members.map(({ id, isLearner }) => ({ id, isLearner, isActive: true, match: Number(id) }));
   const node = {
     appliedIndex: 100,
-    log: { prevIndex: 0 },
+    compactedIndex: 0,
     transferee: 0n,
     progress: () => progress,
     propose: ({ types }: EntryBatch) => calls.push(`propose type ${types[0]}`),
@@ -87,7 +87,7 @@ test("after a restart, requires support until the Raft log starts after the last
   const leave = EntryBatch.single({ term: 1, index: 90, type: EntryType.ConfChangeV2, data: new Uint8Array(0) });
   const { replacer, calls, raft } = harness([member(1n)], [leave]);
   assert.deepEqual(calls.splice(0), ["cut 90", "require true"]);
-  raft.node.log.prevIndex = 90;
+  raft.node.compactedIndex = 90;
   replacer.tick();
   assert.deepEqual(calls, ["require false"]);
 });

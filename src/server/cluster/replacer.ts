@@ -2,7 +2,7 @@
  * Completes a replacement that `Replacements.start` has started. Each step follows from the applied membership, so
  * any leader continues where its predecessor stopped. docs/internals/raft.md explains the steps.
  *
- * etcd and earlier releases cannot apply a ConfChangeV2. The transport rejects them during a replacement, and until the
+ * etcd cannot apply a ConfChangeV2. The transport rejects it during a replacement, and until the
  * Raft log no longer holds such an entry.
  *
  * Thread: main.
@@ -52,7 +52,7 @@ export class Replacer {
   /** Updates which peers the transport accepts. */
   membersChanged(): void {
     const { network, raft, view } = this.#options;
-    const isInLog = this.#jointIndex > raft.node.log.prevIndex;
+    const isInLog = this.#jointIndex > raft.node.compactedIndex;
     if (isInLog && view.replacement === null) raft.cutUpTo(this.#jointIndex);
     const isRequired = isInLog || view.replacement !== null;
     if (isRequired !== this.#isSupportRequired) network.requireReplacement(isRequired);

@@ -20,14 +20,14 @@ function outcomeOf(others: readonly (boolean | null)[], isOn = false): string | 
   const downgrade = { enabled: false, targetVersion: "" };
   let outcome: string | readonly bigint[] = "nothing";
   const peers = new FakePeers(({ peer, respond }) => {
-    const knowsTenants = others[Number(peer.id) - 2]!;
-    respond(knowsTenants === null ? null : { value: { server: "3.7.5", cluster: "3.7.0", knowsTenants } });
+    const runsEtcdTs = others[Number(peer.id) - 2]!;
+    respond(runsEtcdTs === null ? null : { value: { server: "3.7.5", cluster: "3.7.0", runsEtcdTs, backsUp: false } });
   });
   const settings = new TenantSettings(
     {
       view: new ClusterView(1n, { members, removedMembers: [], clusterVersion: "3.7.0", downgrade }),
       network: { sendRequest: peers.sendRequest.bind(peers), requireTenants: () => {} },
-      raft: { node: { log: { prevIndex: 0 } }, cutUpTo: () => {} },
+      raft: { node: { compactedIndex: 0 }, cutUpTo: () => {} },
       requests: {
         propose: (_field, bytes, start, end) => {
           outcome = decodeTenantChangeRequest(bytes, start, end).members;
@@ -61,7 +61,7 @@ test("the error names a member that lacks support or is unreachable", () => {
 test("rejects unsupported members until the log has no entries that were subject to tenant settings", () => {
   const required: boolean[] = [];
   const cuts: number[] = [];
-  const node = { log: { prevIndex: 0 } };
+  const node = { compactedIndex: 0 };
   const settings = new TenantSettings(
     {
       view: { members: new Map(), others: [] },
@@ -75,7 +75,7 @@ test("rejects unsupported members until the log has no entries that were subject
   settings.state = { settings: [], changedIndex: 9 };
   settings.tick();
   assert.deepEqual([required.splice(0), cuts], [[true, true], [9]]);
-  node.log.prevIndex = 9;
+  node.compactedIndex = 9;
   settings.tick();
   settings.tick();
   assert.deepEqual(required, [false]);

@@ -24,7 +24,7 @@ import type { ClusterView } from "./cluster-view.js";
 interface TenantSettingsOptions {
   readonly view: Pick<ClusterView, "members" | "others">;
   readonly network: Pick<PeerNetwork, "sendRequest" | "requireTenants">;
-  readonly raft: { readonly node: { readonly log: { readonly prevIndex: number } }; cutUpTo(index: number): void };
+  readonly raft: { readonly node: { readonly compactedIndex: number }; cutUpTo(index: number): void };
   readonly requests: Pick<Requests, "propose" | "flush">;
   readonly replies: ErrorSink;
 }
@@ -53,7 +53,7 @@ export class TenantSettings {
 
   /** Accepts etcd members again as soon as the log starts after the removal of the last setting. */
   tick(): void {
-    if (this.#endedIndex === 0 || this.#options.raft.node.log.prevIndex < this.#endedIndex) return;
+    if (this.#endedIndex === 0 || this.#options.raft.node.compactedIndex < this.#endedIndex) return;
     this.#endedIndex = 0;
     this.#options.network.requireTenants(false);
   }
@@ -91,7 +91,7 @@ export class TenantSettings {
     if (missing === 0) return done(null);
     for (const member of others) {
       network.sendRequest(member, { topic: "version" }, (response) => {
-        const knows = response !== null && "value" in response && response.value.knowsTenants;
+        const knows = response !== null && "value" in response && response.value.runsEtcdTs;
         if (!knows) unsupported ??= member;
         if (--missing === 0) done(unsupported);
       });

@@ -1,4 +1,4 @@
-/** The decisions of --contain-growth (docs/containment.md), as a pure function. All shares are shares of the quota. */
+/** The decisions of --contain-growth (docs/maintenance.md), as a pure function. All shares are shares of the quota. */
 import { containedFileFactor, type Growth } from "../../apply/index.js";
 
 /** What other clients may add above the quota. */

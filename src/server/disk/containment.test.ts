@@ -8,6 +8,7 @@ import { Containment } from "./containment.js";
 test("the file may exceed the quota only while half of the quota is free on the disk", () => {
   const disk = { freeBytes: 50 };
   const containment = new Containment({
+    showsNames: true,
     quotaBytes: 100,
     // The limit must not depend on a response from the apply thread.
     apply: { progress: emptyProgress(), poll: () => {}, growth: () => new Promise(() => {}) },

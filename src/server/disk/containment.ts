@@ -19,6 +19,8 @@ const updateShare = 0.005;
 
 interface ContainmentOptions {
   readonly quotaBytes: number;
+  /** Whether metrics may name the prefix. */
+  readonly showsNames: boolean;
   readonly apply: Pick<ApplyClient, "progress" | "poll" | "growth">;
   readonly disk: Pick<DiskSpace, "freeBytes">;
   readonly registry: Registry;
@@ -37,7 +39,7 @@ export class Containment {
   #isUpdating = false;
 
   constructor(options: ContainmentOptions) {
-    const { registry } = options;
+    const { registry, showsNames } = options;
     this.#options = options;
     this.#rejected = registry.counter("etcd_contained_requests_total");
     const contained = registry.gaugeVector("etcd_contained_prefix");
@@ -46,10 +48,16 @@ export class Containment {
       const state = this.#state;
       contained.clear();
       growing.clear();
-      if (state.name === "restricted") contained.with({ prefix: labelOf(state.prefix) }).set(1);
-      if (state.name === "warned") growing.with({ prefix: labelOf(state.prefix) }).set(1);
+      const labels = { prefix: showsNames ? labelOf(prefixOf(state) ?? "") : "" };
+      if (state.name === "restricted") contained.with(labels).set(1);
+      if (state.name === "warned") growing.with(labels).set(1);
     });
     void this.#update();
+  }
+
+  /** The prefix that is restricted or warned about. Empty if there is none. */
+  get prefix(): Uint8Array {
+    return bytesOfLatin1(prefixOf(this.#state) ?? "");
   }
 
   /** Bytes by which the database file may exceed the quota before a write raises NOSPACE. */

@@ -109,7 +109,7 @@ export function needsBootstrap(paths: MemberPaths): boolean {
   const { kind } = classifyDataDir(paths);
   if (kind === "bootstrapping") {
     checkBootstrapWalDir(paths);
-    rmSync(paths.dbPath, { force: true });
+    for (const path of [paths.dbPath, paths.keyIndexFile, paths.historyFile]) rmSync(path, { force: true });
     removeWal(paths);
     // The mark is rewritten next, and this WAL must not return next to an incomplete one.
     if (existsSync(paths.walDir)) syncPath(paths.walDir);

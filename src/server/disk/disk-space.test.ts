@@ -158,3 +158,14 @@ test("tombstones count until they are flushed, and leave space for a compaction"
     assert.equal(admit(), flushedIndex === 1);
   }
 });
+
+test("the WAL keeps entries for followers in at most half of the space, and not on a nearly full disk", async () => {
+  const disk = new FakeDisk(0);
+  const canKeep = async (heldMib: number, freeMib: number): Promise<boolean> => {
+    disk.heldBytes = heldMib * 2 ** 20;
+    await disk.leave(freeMib * 2 ** 20);
+    return disk.space.canKeepEntries;
+  };
+  const results = [await canKeep(9000, 10_000), await canKeep(10_000, 9000), await canKeep(64, 250)];
+  assert.deepEqual(results, [true, false, false]);
+});

@@ -27,6 +27,8 @@ const pollsPerReserve = 8;
 const reserveFactorMax = 3;
 /** The WAL's equivalent of `VolumeShares.floorBytes`, as a share of a segment. */
 const walFloorShare = 1 / 32;
+/** With less free space than this many segments, the WAL reuses its segments as early as it can. */
+const scarceSegments = 4;
 /** Consecutive entries are tracked as one group until it reaches this many bytes. */
 const groupBytes = 64 << 10;
 
@@ -48,7 +50,7 @@ const Margin = {
 
 interface DiskSpaceOptions {
   readonly volumes: Pick<DataVolumes, "usage" | "reserve">;
-  readonly wal: Pick<Wal, "room" | "segmentBytes">;
+  readonly wal: Pick<Wal, "room" | "segmentBytes" | "heldBytes">;
   readonly progress: Readonly<Pick<ApplyProgress, "flushedIndex" | "leaseTombstoneBytes">>;
   /** Called when the free space could not be read or reserved. */
   readonly failed: (error: unknown) => void;
@@ -58,6 +60,7 @@ export class DiskSpace {
   readonly #options: DiskSpaceOptions;
   readonly #listeners: ((isLow: boolean) => void)[] = [];
   #isLow = false;
+  #canKeepEntries = true;
   #isPolling = false;
   /** Whether the file system allocated the reserve when it was last asked to. */
   #supportsReserve = true;
@@ -125,8 +128,16 @@ export class DiskSpace {
    */
   get walReleaseIndex(): number {
     const { wal } = this.#options;
-    const isScarce = this.#usage.walFreeBytes < 4 * wal.segmentBytes + this.#walBytesSincePoll;
+    const isScarce = this.#usage.walFreeBytes < scarceSegments * wal.segmentBytes + this.#walBytesSincePoll;
     return isScarce ? wal.room().releasableIndex : Infinity;
+  }
+
+  /**
+   * Whether the WAL may keep entries for followers that are catching up. It may take half of the space that would
+   * otherwise be free.
+   */
+  get canKeepEntries(): boolean {
+    return this.#canKeepEntries && !this.#isLow;
   }
 
   /** Records entries that were appended to the WAL and will be written to the database. */
@@ -271,6 +282,7 @@ export class DiskSpace {
     this.#usage = await volumes.usage();
     this.#shares = volumeShares(this.#usage.volumeBytes);
     this.#measuredIndex = flushedIndex;
+    this.#canKeepEntries = this.#usage.walFreeBytes >= Math.max(wal.heldBytes, scarceSegments * wal.segmentBytes);
     this.#unflushedAtPoll = unflushedBytes;
     this.#appendedSincePoll -= appendedBytes;
     this.#walBytesSincePoll -= Math.max(0, writtenBytes);

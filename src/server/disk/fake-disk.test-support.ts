@@ -10,6 +10,7 @@ export class FakeDisk {
   reservedBytes = 0;
   reusable: number[] = [];
   canReserve = true;
+  heldBytes = 0;
   flushedIndex = 0;
   leaseTombstoneBytes = 0;
   walRoom: WalRoom = { pendingBytes: 0, currentBytes: 64 << 20, spareBytes: 64 << 20, releasableIndex: Infinity };

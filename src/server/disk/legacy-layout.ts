@@ -3,7 +3,7 @@
  * The file formats are the same. One rename commits the migration; the steps before and after it can be repeated.
  */
 import { existsSync, lstatSync, readdirSync, renameSync, rmdirSync, rmSync, statSync } from "node:fs";
-import { linkOrCopy, syncPath, type Logger } from "../../platform/base/index.js";
+import { linkOrCopy, syncPath, type Logger, shellWord } from "../../platform/base/index.js";
 import { DataDirError, filesIn } from "./data-access.js";
 import { makeSubdirectory } from "./directories.js";
 import { locateDatabase, type MemberPaths } from "./member-paths.js";
@@ -58,7 +58,7 @@ export function checkLegacyNotOverwritten(paths: MemberPaths): void {
     `${paths.dataDir} has two databases. etcd was started on this etcd-ts directory and created ${paths.dbPath}, ` +
       `which does not hold the member's data; normally it also deleted the WAL. The data survives in ${legacy.dbPath}. ` +
       "If the rest of the cluster is healthy, replace this member. Otherwise run " +
-      `"etcdutl snapshot restore ${legacy.dbPath} --skip-hash-check --data-dir NEW" with the member's --name, ` +
+      `"etcdutl snapshot restore ${shellWord(legacy.dbPath)} --skip-hash-check --data-dir NEW" with the member's --name, ` +
       "--initial-cluster and --initial-advertise-peer-urls, and start on NEW (docs/recovery.md). Nothing was changed.",
   );
 }

@@ -19,13 +19,12 @@ const node = (firstIndex = 1, lastIndex = 0) => ({
   indexBeforeNewest: (bytes: number, indexMax = Infinity) =>
     Math.min(indexMax, Math.max(firstIndex - 1, lastIndex - Math.floor(bytes / 10))),
 });
-const noPeers: Followers = { areNone: true, neededIndex: Infinity, replicatedIndex: 0 };
-const withPeers: Followers = { areNone: false, neededIndex: Infinity, replicatedIndex: 0 };
-const receiverAt = (index: number): Followers => ({ ...withPeers, neededIndex: index });
+const noPeers: Followers = { areNone: true, replicatedIndex: 0 };
+const withPeers: Followers = { areNone: false, replicatedIndex: 0 };
 const allAt = (index: number): Followers => ({ ...withPeers, replicatedIndex: index });
 
 function truncation(start = 0): LogTruncation {
-  const options = { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000, receiversBytesMax: 5000 };
+  const options = { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000 };
   return new LogTruncation(options, { index: start, confState: confState(1n) });
 }
 
@@ -54,11 +53,6 @@ test("between marks, drops the flushed entries that every member has, except for
   assert.equal(log.next(90, node(85, 90), allAt(90)), null);
   assert.equal(log.next(90, node(1, 90), allAt(40))?.compactIndex, 40, "a member lags");
   assert.equal(log.next(50, node(1, 90), allAt(90))?.compactIndex, 50, "the database lags");
-  assert.equal(
-    log.next(90, node(1, 90), { ...allAt(90), neededIndex: 60 })?.compactIndex,
-    60,
-    "a new member receives a snapshot",
-  );
   assert.equal(log.next(90, node(1, 90), allAt(0)), null, "the leader runs etcd");
 });
 
@@ -82,7 +76,7 @@ test("the mark carries the configuration in effect at its index, not a later one
 
 test("between marks, a single member keeps at most 1,000 flushed entries or 2 MiB in memory", () => {
   const log = new LogTruncation(
-    { snapshotCount: 5000, catchupEntries: 30, logBytesMax: 100 << 20, receiversBytesMax: 100 << 20 },
+    { snapshotCount: 5000, catchupEntries: 30, logBytesMax: 100 << 20 },
     { index: 0, confState: confState(1n) },
   );
   assert.equal(log.next(999, node(), noPeers), null);
@@ -115,44 +109,11 @@ const two = confState(1n, 2n);
 
 test("the log restarts at an installed snapshot, and earlier configuration changes are ignored", () => {
   const truncation = new LogTruncation(
-    { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000, receiversBytesMax: 5000 },
+    { snapshotCount: 100, catchupEntries: 30, logBytesMax: 1000 },
     { index: 10, confState: one },
   );
   truncation.installed({ index: 1000, confState: two });
   truncation.confChanged(50, one);
   assert.equal(truncation.next(1000, node(1001), withPeers), null);
   assert.deepEqual(truncation.next(1100, node(1001), withPeers)!.mark, { index: 1100, term: 11, confState: two });
-});
-
-test("a follower is near the end of the log if it lacks at most half of the retained entries and bytes", () => {
-  const log = truncation();
-  const isNearEnd = (index: number, indexBeforeNewest = node(1, 100).indexBeforeNewest): boolean =>
-    log.isNearEnd(index, { ...node(1, 100), indexBeforeNewest });
-  assert.deepEqual([isNearEnd(88), isNearEnd(87)], [true, false], "a quarter of 1,000 bytes is kept");
-  const withSmallEntries = (): number => 0;
-  assert.deepEqual(
-    [isNearEnd(85, withSmallEntries), isNearEnd(84, withSmallEntries)],
-    [true, false],
-    "30 entries are kept",
-  );
-});
-
-test("keeps the entries that a snapshot's receiver needs next, up to the byte limit", () => {
-  const log = truncation();
-  log.appended(6000);
-  assert.deepEqual(
-    [log.next(600, node(1, 600), receiverAt(150))!.compactIndex, log.next(650, node(151, 650), receiverAt(150))],
-    [150, null],
-  );
-  log.appended(1001);
-  const { mark, compactIndex } = log.next(700, node(151, 700), receiverAt(150))!;
-  assert.deepEqual([mark!.index, compactIndex], [700, 200]);
-});
-
-test("drops the entries kept for a snapshot's receiver as it catches up, without another mark", () => {
-  const log = truncation();
-  assert.equal(log.next(400, node(1, 400), receiverAt(150))!.compactIndex, 150);
-  assert.deepEqual(log.next(400, node(151, 400), receiverAt(250)), { mark: null, compactIndex: 250 });
-  assert.deepEqual(log.next(400, node(251, 400), withPeers), { mark: null, compactIndex: 370 });
-  assert.equal(log.next(400, node(371, 400), withPeers), null);
 });

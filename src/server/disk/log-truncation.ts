@@ -34,10 +34,6 @@ interface Truncation {
 /** Describes the peers that may need entries from this member. */
 export interface Followers {
   readonly areNone: boolean;
-  /**
-   * Peers that are receiving a snapshot will need the entries after this index. Infinity if there are no such peers.
-   */
-  readonly neededIndex: number;
   /** The last entry that every member has. */
   readonly replicatedIndex: number;
 }
@@ -47,8 +43,6 @@ interface LogTruncationOptions {
   readonly catchupEntries: number;
   /** Maximum size of the in-memory log. It is truncated at this size regardless of its entry count. */
   readonly logBytesMax: number;
-  /** Replaces `logBytesMax` while peers that are receiving a snapshot need the entries after it. */
-  readonly receiversBytesMax: number;
 }
 
 type LogInMemory = RaftNode["log"];
@@ -62,6 +56,7 @@ export class LogTruncation {
   #markIndex: number;
   /** Entries up to this index must be removed from the log as soon as possible. 0 if there are none. */
   #forcedIndex = 0;
+  #withheldIndex = 0;
   /** Bytes of entries appended since the last mark, and since the in-memory log was last compacted. */
   #bytes = 0;
   #bytesInMemory = 0;
@@ -70,6 +65,15 @@ export class LogTruncation {
     this.#options = options;
     this.#markIndex = start.index;
     this.#confStates = [{ index: start.index, confState: start.confState }];
+  }
+
+  get markIndex(): number {
+    return this.#markIndex;
+  }
+
+  /** The last entry of a forced truncation that has taken place. Up to it, no entry may be sent from the WAL either. */
+  get withheldIndex(): number {
+    return this.#withheldIndex;
   }
 
   /**
@@ -104,16 +108,6 @@ export class LogTruncation {
   }
 
   /**
-   * Returns whether a follower that has the log up to `index` lacks at most half of what a truncation keeps in memory.
-   * This is checked in bytes as well as entries, because a few large entries can weigh as much as thousands of small
-   * ones.
-   */
-  isNearEnd(index: number, log: LogInMemory): boolean {
-    const { catchupEntries } = this.#options;
-    return log.lastIndex - index <= catchupEntries / 2 && index >= log.indexBeforeNewest(this.#keptBytesMin / 2);
-  }
-
-  /**
    * Bytes to keep when the log is truncated for its size. This is well below the limit, so that the next truncation
    * does not follow immediately.
    */
@@ -133,6 +127,7 @@ export class LogTruncation {
     // A follower that has the forced entries must not need a snapshot, so later entries stay.
     const forcedIndex = isForced ? this.#forcedIndex : 0;
     if (isForced) this.#forcedIndex = 0;
+    if (forcedIndex > this.#withheldIndex) this.#withheldIndex = forcedIndex;
     if (entries <= 0 && forcedIndex > log.prevIndex) return { mark: null, compactIndex: forcedIndex };
     if (entries <= 0 || (entries < snapshotCount && !overBytes && !isForced && !needsSegment))
       return this.#nextInMemory(flushedIndex, log, followers);
@@ -142,15 +137,13 @@ export class LogTruncation {
     const mark = { index: flushedIndex, term: log.termAt(flushedIndex), confState: this.#confStates[0]!.confState };
     if (followers.areNone) return { mark, compactIndex: flushedIndex };
     const keptBytes = overBytes ? this.#keptBytesMin : logBytesMax;
-    return { mark, compactIndex: Math.max(forcedIndex, this.#unneededIndex(log, followers, keptBytes)) };
+    return { mark, compactIndex: Math.max(forcedIndex, this.#unneededIndex(log, keptBytes)) };
   }
 
   /** Returns an in-memory compaction to perform between marks, because the next mark may be far away. */
   #nextInMemory(flushedIndex: number, log: LogInMemory, followers: Followers): Truncation | null {
     if (followers.areNone) return this.#nextForSingleMember(flushedIndex, log);
-    // Drop the entries kept for snapshot receivers once they have caught up. Without such entries, the log stays below
-    // this size.
-    const unneededIndex = this.#unneededIndex(log, followers, 2 * this.#options.logBytesMax);
+    const unneededIndex = this.#unneededIndex(log, 2 * this.#options.logBytesMax);
     const compactIndex = Math.max(unneededIndex, this.#replicatedIndex(flushedIndex, log, followers));
     return compactIndex <= log.prevIndex ? null : { mark: null, compactIndex };
   }
@@ -159,21 +152,18 @@ export class LogTruncation {
    * Returns the last index that may be dropped from memory because no member lacks it. With large values, new entries
    * then reuse that memory, instead of faulting in hundreds of megabytes.
    */
-  #replicatedIndex(flushedIndex: number, log: LogInMemory, { neededIndex, replicatedIndex }: Followers): number {
-    const indexMax = Math.min(replicatedIndex, flushedIndex, neededIndex);
+  #replicatedIndex(flushedIndex: number, log: LogInMemory, { replicatedIndex }: Followers): number {
+    const indexMax = Math.min(replicatedIndex, flushedIndex);
     return log.indexBeforeNewest(replicatedShare * this.#options.logBytesMax, indexMax);
   }
 
   /**
    * Returns the last index that may be dropped from memory. Within the byte limit, this keeps the entries before the
-   * mark that slow followers may still need, and those that snapshot receivers will need. Dropping the latter would
-   * force a receiver to get another snapshot, and under steady writes it would never catch up.
+   * mark that slow followers may still need.
    */
-  #unneededIndex(log: LogInMemory, { neededIndex }: Followers, keptBytes: number): number {
-    const { catchupEntries, receiversBytesMax } = this.#options;
-    const bytes = neededIndex === Infinity ? keptBytes : receiversBytesMax;
-    const overBytes = Math.min(log.indexBeforeNewest(bytes), this.#markIndex);
-    return Math.max(Math.min(this.#markIndex - catchupEntries, neededIndex), overBytes, log.prevIndex);
+  #unneededIndex(log: LogInMemory, keptBytes: number): number {
+    const overBytes = Math.min(log.indexBeforeNewest(keptBytes), this.#markIndex);
+    return Math.max(this.#markIndex - this.#options.catchupEntries, overBytes, log.prevIndex);
   }
 
   #nextForSingleMember(flushedIndex: number, { prevIndex }: LogInMemory): Truncation | null {

@@ -1,9 +1,10 @@
 /**
- * The layout of a data directory. It follows etcd's, because scripts depend on it. docs/operation.md describes it
- * for operators.
+ * The layout of a data directory. It follows etcd's, because scripts depend on it. It is described in
+ * docs/internals/storage-internals.md.
  */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { shellWord } from "../../platform/base/index.js";
 
 /** The values of --data-dir and --wal-dir; `walDir` is "" when the WAL is inside the data directory. */
 export interface DataDirs {
@@ -45,8 +46,8 @@ export interface MemberPaths {
   readonly lostMark: string;
   /** With --check-membership, exists once the member has learned of its removal from the cluster. */
   readonly removedMark: string;
-  /** Exists while NOSPACE is raised because the disk is nearly full. */
-  readonly lowDiskMark: string;
+  /** Exists from a start with --force-new-cluster until one without it. Identifies the WAL and the peer URLs. */
+  readonly forcedMark: string;
   /** The identity of the history and a summary of the Raft log; see divergence/history-file.ts. */
   readonly historyFile: string;
   /** Exists once the member has diverged from a quorum of its cluster. */
@@ -85,7 +86,7 @@ export function memberPaths(dataDir: string, walDir: string): MemberPaths {
     repairMark: join(memberDir, "mending"),
     lostMark: join(memberDir, "lost"),
     removedMark: join(memberDir, "removed"),
-    lowDiskMark: join(memberDir, "shortage"),
+    forcedMark: join(memberDir, "forced"),
     historyFile: join(memberDir, "backup-lineage"),
     quarantineMark: join(memberDir, "quarantine"),
     switchMark: join(memberDir, "switch"),
@@ -106,5 +107,5 @@ export function locateDatabase(paths: MemberPaths): MemberPaths {
 
 /** Returns the flags that name these directories, for commands quoted in messages. */
 export function directoryFlags({ dataDir, walDir, isWalExternal }: MemberPaths): string {
-  return `--data-dir ${dataDir}${isWalExternal ? ` --wal-dir ${walDir}` : ""}`;
+  return `--data-dir ${shellWord(dataDir)}${isWalExternal ? ` --wal-dir ${shellWord(walDir)}` : ""}`;
 }

@@ -129,23 +129,12 @@ export async function createMemberWal(
   identity: MemberIdentity,
   steps: Iterable<(wal: Wal, token: number) => void>,
 ): Promise<Uint8Array> {
-  let settle: { resolve: () => void; reject: (error: Error) => void } | null = null;
   const pairId = randomBytes(pairIdBytes);
-  const options = {
-    dir: paths.walDir,
-    segmentBytes: logShares.segmentBytes,
-    onDurable: () => settle?.resolve(),
-    onFatal: (error: Error) => settle?.reject(error),
-  };
+  const options = { dir: paths.walDir, segmentBytes: logShares.segmentBytes, onFatal: () => {} };
   const metadata = encodeLogMetadata({ identity, pairId });
   const wal = await Wal.create(options, metadata);
   try {
-    let token = 0;
-    for (const append of steps) {
-      const durable = new Promise<void>((resolve, reject) => (settle = { resolve, reject }));
-      append(wal, token++);
-      await durable;
-    }
+    for (const append of steps) await wal.write((token) => append(wal, token));
   } finally {
     await wal.close();
   }

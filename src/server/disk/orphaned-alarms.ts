@@ -1,6 +1,6 @@
 /**
  * Clears NOSPACE alarms that no member would clear: those of removed members, and those that a restored cluster found in
- * its snapshot. An alarm does not record whether a disk or the quota caused it. As in etcd, it therefore stays if the
+ * its snapshot. As in etcd, one that may be for the quota stays while the
  * database is at its quota. It is cleared through Raft, so that etcd members apply the same entries.
  *
  * Thread: main.
@@ -9,7 +9,7 @@ import type { ActiveAlarm } from "../../apply/index.js";
 import type { Logger } from "../../platform/base/index.js";
 import { AlarmAction, AlarmType, encodeAlarmRequest, RequestField } from "../../proto/index.js";
 import { none } from "../../raft/index.js";
-import { memberIdText } from "../../state/membership/index.js";
+import { diskAlarmIdOf, memberIdText } from "../../state/membership/index.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
 import type { RaftLoop } from "../raft/raft-loop.js";
 import type { Requests } from "../requests/requests.js";
@@ -47,8 +47,11 @@ export class OrphanedAlarms {
     const ids = noSpaceIds(space.alarms);
     this.#restoredIds = this.#restoredIds.filter((id) => ids.includes(id));
     if (view.isServingLearner) return;
-    if (raft.leader === none || space.isNearQuota || nowMs - this.#proposedMs < retryMs) return;
-    for (const memberID of ids.filter((id) => view.removed.has(id) || this.#restoredIds.includes(id))) {
+    if (raft.leader === none || nowMs - this.#proposedMs < retryMs) return;
+    const isOrphaned = (id: bigint): boolean =>
+      view.removed.has(diskAlarmIdOf(id)) ||
+      (!space.isNearQuota && (view.removed.has(id) || this.#restoredIds.includes(id)));
+    for (const memberID of ids.filter(isOrphaned)) {
       this.#proposedMs = nowMs;
       logger.info("clearing the NOSPACE alarm of a former member", { "member-id": memberIdText(memberID) });
       const request = { action: AlarmAction.DEACTIVATE, memberID, alarm: AlarmType.NOSPACE };

@@ -10,6 +10,7 @@ import {
   RequestField,
   type RequestOpInit,
 } from "../../proto/index.js";
+import { diskAlarmIdOf } from "../../state/membership/index.js";
 import { message as raftMessage } from "../../peer/messages.test-support.js";
 import { EntryBatch, EntryType } from "../../platform/base/index.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
@@ -57,7 +58,11 @@ class Harness {
       {
         ...dependencies,
         logger,
-        apply: { ...dependencies.apply, progress, tombstoneBytes: () => Promise.resolve(this.tombstoneBytes) },
+        apply: {
+          ...dependencies.apply,
+          progress,
+          measureDelete: () => Promise.resolve({ tombstoneBytes: this.tombstoneBytes, previousBytes: 0 }),
+        },
         alarmBoard: { read: () => this.active },
         disk: this.disk.space,
         view: this.view,
@@ -149,7 +154,7 @@ test("does not raise this member's NOSPACE while it is active, but does despite 
     assert.equal(harness.exceeds(RequestField.Put, put(1)), true);
     await harness.disk.leave(0);
     assert.equal(harness.raised, raised);
-    assert.deepEqual(harness.diskStates, [{ low: true, isRaised: raised === 0, isBehind: false, isOverQuota: true }]);
+    assert.deepEqual(harness.diskStates, [{ low: true, isRaised: false, isBehind: false }]);
   }
   // Disarmed while the file is still too large: the next write raises it again.
   const harness = new Harness("10", 20, [{ memberId: 1n, alarm: noSpace }]);
@@ -206,7 +211,7 @@ test("a member without space for the leader's entries clears an alarm that it ha
   await harness.disk.leave(0);
   harness.withdrawal.isQuorumFull = false;
   harness.guard.tick();
-  assert.deepEqual(harness.diskStates.at(-1), { low: false, isRaised: false, isBehind: true, isOverQuota: false });
+  assert.deepEqual(harness.diskStates.at(-1), { low: false, isRaised: false, isBehind: true });
 });
 
 test("a member is falling behind from the first new entry that it drops until it has stored one", async () => {
@@ -260,13 +265,13 @@ test("a member that restarts without space for entries clears the alarm that its
 });
 
 test("a member that restarts on a low disk keeps its alarm until its peers have reported", async () => {
-  const harness = new Harness("0", 0, [{ memberId: 1n, alarm: noSpace }]);
+  const harness = new Harness("0", 0, [{ memberId: diskAlarmIdOf(1n), alarm: noSpace }]);
   harness.withdrawal.isQuorumFull = null;
   await harness.disk.leave(0);
   assert.equal(harness.diskStates.length, 0);
   harness.withdrawal.isQuorumFull = false;
   await harness.disk.leave(0);
-  assert.deepEqual(harness.diskStates, [{ low: false, isRaised: true, isBehind: false, isOverQuota: false }]);
+  assert.deepEqual(harness.diskStates, [{ low: false, isRaised: true, isBehind: false }]);
 });
 
 test("a serving learner over its quota rejects its own clients' writes at once, and raises no alarm", () => {
@@ -274,8 +279,8 @@ test("a serving learner over its quota rejects its own clients' writes at once, 
   harness.view.isServingLearner = true;
   assert.equal(harness.exceeds(RequestField.Put, put(10)), true);
   harness.guard.rejectWithNoSpace(1);
-  harness.guard.appliedBeyondQuota(2);
-  assert.deepEqual([harness.raised, [...harness.failed.keys()]], [0, [1, 2]]);
+  harness.guard.appliedBeyondQuota();
+  assert.deepEqual([harness.raised, [...harness.failed.keys()]], [0, [1]]);
 });
 
 test("a member that has stopped following keeps space for the deletes and compactions of a full quorum", async () => {

@@ -1,7 +1,7 @@
 /**
  * Checks that there is space for a write before it is proposed: against --quota-backend-bytes (which the apply thread
- * checks again) and against the free disk space. Either shortage raises this member's NOSPACE alarm, which stops
- * all writes in the cluster.
+ * checks again) and against the free disk space. Either shortage raises a NOSPACE alarm, which stops all writes in
+ * the cluster. The one for the disk has its own ID (`diskAlarmIdOf`), and is cleared automatically.
  *
  * A low disk raises the alarm only if no quorum has space. Otherwise the member follows the cluster until it has no space
  * for an entry, and then goes offline (withdrawal/health.ts).
@@ -17,6 +17,7 @@ import type { EntryBatch } from "../../platform/base/index.js";
 import { ErrNoSpace } from "../../proto/errors/index.js";
 import { AlarmType, RequestField } from "../../proto/index.js";
 import { none, type Append, type Proposal } from "../../raft/index.js";
+import { diskAlarmIdOf } from "../../state/membership/index.js";
 import type { KeyRange } from "../../storage/mvcc/index.js";
 import type { MemberDependencies } from "../member/member-dependencies.js";
 import type { ClusterView } from "../cluster/cluster-view.js";
@@ -193,13 +194,9 @@ export class SpaceGuard {
     else this.#pendingRejections.push({ callId, untilMs: nowMs() + this.#timeoutMs });
   }
 
-  /**
-   * Called when the apply thread finds that the request of call `callId` exceeds the quota. `callId` is 0 if no call is
-   * waiting.
-   */
-  appliedBeyondQuota(callId: number): void {
+  /** Called when the apply thread has applied a write that exceeds the quota. */
+  appliedBeyondQuota(): void {
     if (this.#mayRaise) this.#publisher.raiseNoSpace();
-    if (callId !== 0) this.rejectWithNoSpace(callId);
   }
 
   /** Rejects the waiting calls whose deadline is at or before `timeMs`. */
@@ -243,7 +240,7 @@ export class SpaceGuard {
 
   /** Resolves to whether the disk has room to delete the keys in `ranges`. */
   async admitDelete(ranges: readonly KeyRange[]): Promise<boolean> {
-    const bytes = (await this.#dependencies.apply.tombstoneBytes?.(ranges)) ?? 0;
+    const bytes = (await this.#dependencies.apply.measureDelete?.(ranges))?.tombstoneBytes ?? 0;
     const hasMoreSpace = this.#dependencies.withdrawal.arePeersFull && this.#disk?.isLow === false;
     if (hasMoreSpace && bytes > tombstoneBytesForPeersMax) return false;
     return bytes === 0 || this.#disk?.admitTombstones(bytes) !== false;
@@ -255,8 +252,13 @@ export class SpaceGuard {
     if (!this.#neededAlarm && this.#disk?.isLow === true && this.#dependencies.withdrawal.isQuorumFull === null) return;
     const low = (this.#neededAlarm = this.#needsAlarm);
     this.#blindClears = low && this.#hasDropped ? blindClearsMax : Math.max(0, this.#blindClears - 1);
-    const [isRaised, isBehind] = [this.#isRaised, this.#blindClears > 0];
-    this.#publisher.updateDiskAlarm({ low, isRaised, isBehind, isOverQuota: !this.#quota.allows(1) });
+    const isRaised = this.isRaisedFor(diskAlarmIdOf(this.#dependencies.identity.memberId));
+    this.#publisher.updateDiskAlarm({ low, isRaised, isBehind: this.#blindClears > 0 });
+  }
+
+  /** Returns whether a NOSPACE alarm with exactly this ID is active. */
+  isRaisedFor(id: bigint): boolean {
+    return this.#alarms.some(({ memberId, alarm }) => memberId === id && alarm === AlarmType.NOSPACE);
   }
 
   get #mayRaise(): boolean {
@@ -290,7 +292,7 @@ export class SpaceGuard {
    */
   get #isReportedRaised(): boolean {
     const { memberId } = this.#dependencies.identity;
-    return this.#alarms.some((active) => active.memberId === memberId && active.alarm === AlarmType.NOSPACE);
+    return this.isRaisedFor(memberId) || this.isRaisedFor(diskAlarmIdOf(memberId));
   }
 }
 

@@ -11,8 +11,8 @@ export interface Claim {
   readonly directoryId: string;
   /** See `HistoryFile.identity`. */
   readonly identity: readonly string[];
-  /** See `HistoryFile.formerIdentity`. Absent in claims of earlier releases. */
-  readonly formerIdentity?: readonly string[];
+  /** See `HistoryFile.formerIdentity`. */
+  readonly formerIdentity: readonly string[];
   /** See `HistoryFile.restoredRevision`. */
   readonly restoredRevision?: number | undefined;
   /** A few runs of entries from the sender's committed Raft log. */
@@ -34,17 +34,7 @@ export function decodeClaim(text: string): Claim | null {
   try {
     // The cast is checked below. A missing array throws.
     const claim = JSON.parse(Buffer.from(text, "base64url").toString()) as Claim;
-    const {
-      memberId,
-      clusterId,
-      runId,
-      directoryId,
-      leaderId,
-      identity,
-      formerIdentity = [],
-      rejected,
-      segments,
-    } = claim;
+    const { memberId, clusterId, runId, directoryId, leaderId, identity, formerIdentity, rejected, segments } = claim;
     const texts = [memberId, clusterId, runId, directoryId, leaderId, ...identity, ...formerIdentity, ...rejected];
     const numbers = segments.flatMap(({ term, firstIndex, lastIndex }) => [term, firstIndex, lastIndex]);
     const isValid =

@@ -1,6 +1,6 @@
 /**
  * Compares this member's history and state with those of its peers, and takes it out of service if they differ. See
- * docs/divergence.md. The data travels with the connections and probes that members make anyway.
+ * docs/corruption.md. The data travels with the connections and probes that members make anyway.
  *
  * Thread: main. Invariants:
  * - A member stops only itself, and only because of responses from its peers' URLs. A stray process that connects to it can
@@ -20,6 +20,7 @@ import type { ApplyClient } from "../requests/apply-client.js";
 import { decodeClaim, encodeClaim, type Claim } from "./claim.js";
 import type { HistoryFile } from "./history-file.js";
 import {
+  areSeparateInstallations,
   chooseIdentity,
   claimedSegments,
   compareHistories,
@@ -113,9 +114,10 @@ export class DivergenceCheck implements PeerGuard {
     return { claim: this.claim(), samples: this.#samples };
   }
 
-  admits(claim: string | undefined): boolean {
+  admits(claim: string | undefined, { isRemoved }: { readonly isRemoved: boolean }): boolean {
     const caller = new PeerEvidence();
     caller.claim = claim === undefined ? null : decodeClaim(claim);
+    if (isRemoved) return caller.claim === null || !areSeparateInstallations(this.#options.history, caller.claim);
     caller.compareClaims(this.#ownClaim());
     return !this.#options.core.isQuarantined && !caller.isExcluded;
   }
@@ -243,7 +245,7 @@ export class DivergenceCheck implements PeerGuard {
       logger.warn("the divergence is resolved; serving clients again");
       core.setDiverged(false);
     } else if (this.#disputeTicks === disputeTicksMax) {
-      const fields = { reason: this.#reason(), advice: "start the other members; see docs/divergence.md" };
+      const fields = { reason: this.#reason(), advice: "start the other members; see docs/corruption.md" };
       logger.error(
         "this member differs from a peer, and no quorum confirms its data; rejecting client requests",
         fields,
@@ -306,7 +308,7 @@ export class DivergenceCheck implements PeerGuard {
     logger.error("this member has diverged from a quorum of its cluster and is quarantined", {
       reason,
       path: mark.path,
-      advice: "keep its data directory, which may be the only good copy; see docs/divergence.md",
+      advice: "keep its data directory, which may be the only good copy; see docs/corruption.md",
     });
     core.quarantine();
   }

@@ -22,6 +22,7 @@ const claimOf = (fields: Partial<Claim> = {}): Claim => ({
   runId: "run",
   directoryId: "a",
   identity: [],
+  formerIdentity: [],
   segments: [],
   startIndex: 0,
   lastIndex: 50,
@@ -39,9 +40,9 @@ function peerOf(index: number, difference: string | null, claim = claimOf()): Pe
 }
 
 test("logs decide whether two histories are the same, and identities decide where logs do not overlap", () => {
-  const own = { identity: ["a", "b"], segments: [requests(2, 5, "x")] };
+  const own = { identity: ["a", "b"], formerIdentity: [], segments: [requests(2, 5, "x")] };
   const compare = (identity: string[], segment: Segment): string =>
-    compareHistories(own, { identity, segments: [segment] });
+    compareHistories(own, { identity, formerIdentity: [], segments: [segment] });
   assert.equal(compare(["a", "b"], requests(2, 5, "y")), "different");
   assert.equal(compare(["c", "d"], requests(2, 5, "x")), "same");
   assert.equal(compare(["b", "c"], requests(7, 900, "z")), "same");
@@ -51,24 +52,27 @@ test("logs decide whether two histories are the same, and identities decide wher
 
 test("a former identity excludes no peer, and admits one only if this member has a record of its last entry", () => {
   const adopted = { identity: [], formerIdentity: ["x"], segments: [requests(2, 5, "p"), requests(7, 900, "q")] };
-  assert.equal(compareHistories(adopted, { identity: ["y"], segments: [requests(8, 950, "r")] }), "unknown");
+  assert.equal(
+    compareHistories(adopted, { identity: ["y"], formerIdentity: [], segments: [requests(8, 950, "r")] }),
+    "unknown",
+  );
   const identified = { ...adopted, identity: ["y"] };
-  const returning = { identity: ["x"], segments: [{ ...requests(2, 8, "s"), lastIndex: 12 }] };
+  const returning = { identity: ["x"], formerIdentity: [], segments: [{ ...requests(2, 8, "s"), lastIndex: 12 }] };
   assert.equal(compareHistories(identified, returning), "same");
   assert.equal(compareHistories(returning, identified), "same");
-  const unseen = { identity: ["x"], segments: [requests(2, 5, "p"), requests(3, 15, "t")] };
+  const unseen = { identity: ["x"], formerIdentity: [], segments: [requests(2, 5, "p"), requests(3, 15, "t")] };
   assert.equal(compareHistories(identified, unseen), "unrelated");
 });
 
 test("a returning member recognizes a peer whose log begins within one of its terms, after many elections", () => {
-  const returning = { identity: ["x"], segments: [requests(2, 5, "p"), requests(3, 15, "q")] };
+  const returning = { identity: ["x"], formerIdentity: [], segments: [requests(2, 5, "p"), requests(3, 15, "q")] };
   const later = Array.from({ length: 9 }, (_, i) => requests(4 + i, 25 + 10 * i, `r${i}`));
   const segments = claimedSegments([{ ...requests(2, 8, "s"), lastIndex: 14 }, requests(3, 15, "q"), ...later]);
-  assert.equal(compareHistories(returning, { identity: ["y"], segments }), "same");
+  assert.equal(compareHistories(returning, { identity: ["y"], formerIdentity: [], segments }), "same");
 });
 
 test("a peer is admitted once it has this member's identity, unless its log has contradicted this member's", () => {
-  const own = claimOf({ identity: ["y"], segments: [requests(2, 5, "p")] });
+  const own = claimOf({ identity: ["y"], formerIdentity: [], segments: [requests(2, 5, "p")] });
   const exclusions = (first: Partial<Claim>): boolean[] => {
     const peer = new PeerEvidence();
     return [first, { identity: ["y"] }].map((fields) => {
@@ -84,7 +88,7 @@ test("a peer is admitted once it has this member's identity, unless its log has 
 test("an old request in common does not admit an adopted peer that is ahead of the running cluster", () => {
   const segments = [requests(2, 5, "p")];
   const peer = peerOf(0, null, claimOf({ memberId: "3", segments, startIndex: 80 }));
-  peer.compareClaims(claimOf({ identity: ["y"], segments, leaderId: "2" }));
+  peer.compareClaims(claimOf({ identity: ["y"], formerIdentity: [], segments, leaderId: "2" }));
   assert.ok(peer.isExcluded);
 });
 

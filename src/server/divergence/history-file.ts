@@ -94,7 +94,7 @@ export class HistoryFile {
    * Reads the saved summary of the Raft log, and extends it with the WAL's entries up to `appliedIndex`. Later entries
    * will be added when they are committed again.
    */
-  load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): void {
+  load({ mark, batches }: Pick<ReplayedLog, "mark" | "batches">, appliedIndex: number): this {
     const content = this.#read();
     const {
       segments,
@@ -118,6 +118,7 @@ export class HistoryFile {
     this.#lineage = isForeign ? logged : extended(saved.upTo(mark.index));
     this.#isOutdated = isForeign || saved.lastIndex > this.#lineage.lastIndex;
     this.#isChanged = true;
+    return this;
   }
 
   /**
@@ -139,6 +140,12 @@ export class HistoryFile {
     } else this.#lineage = logged;
     await this.#write();
     keepOwner(dirname(this.#path), this.#path);
+  }
+
+  /** Returns the ID of the member that wrote the file, or null. This does not need that member's WAL. */
+  writerId(): bigint | null {
+    const content = this.#read();
+    return content && decodeLogMetadata(Buffer.from(content.wal, "hex")).identity.memberId;
   }
 
   #read(): Content | null {

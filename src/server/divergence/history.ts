@@ -34,7 +34,7 @@ export function claimedSegments(segments: readonly Segment[]): Segment[] {
   return all.filter((segment, i) => oldest.includes(segment) || i >= all.length - claimedSegmentsMax);
 }
 
-export const sharesId = (ids: readonly string[] = [], others: readonly string[] = []): boolean =>
+export const sharesId = (ids: readonly string[], others: readonly string[]): boolean =>
   ids.some((id) => others.includes(id));
 
 /** Returns whether both members have an identity, and the two have no ID in common. */
@@ -53,13 +53,24 @@ export function compareHistories(own: History, peer: History): Relation {
   if (new Set(restoredRevisions).size > 1) return "different";
   const segments = own.segments.filter(isComparable);
   if (new Lineage(segments).contradicts(new Lineage(peer.segments))) return "different";
-  const sharesRequest = peer.segments.some(
-    ({ kind, digest }) => kind === "request" && segments.some((segment) => segment.digest === digest),
-  );
+  const sharesRequest = haveCommonRequest(own, peer);
   if (!identitiesDiffer(own, peer)) return sharesRequest || sharesId(own.identity, peer.identity) ? "same" : "unknown";
   // A common past is not enough: while it ran etcd, this member may have been returned to an older copy of its data.
   if (sharesId(own.formerIdentity, peer.identity)) return hasSkippedEndOf(own, peer) ? "unrelated" : "same";
   return sharesRequest || sharesId(own.identity, peer.formerIdentity) ? "same" : "unrelated";
+}
+
+function haveCommonRequest(own: History, peer: History): boolean {
+  const requestsOf = ({ segments }: History): string[] =>
+    segments.flatMap((segment) => (segment.kind === "request" && isComparable(segment) ? segment.digest : []));
+  return sharesId(requestsOf(own), requestsOf(peer));
+}
+
+/** Returns whether two histories differ and have no common past, as after a second installation with the same flags. */
+export function areSeparateInstallations(own: History, peer: History): boolean {
+  const idsOf = ({ identity, formerIdentity }: History): string[] => [...identity, ...formerIdentity];
+  if (sharesId(idsOf(own), idsOf(peer)) || haveCommonRequest(own, peer)) return false;
+  return ["different", "unrelated"].includes(compareHistories(own, peer));
 }
 
 /** Returns whether this member's log has passed the peer's last committed entry without a record of it. */

@@ -11,7 +11,7 @@ const otherHistory: Comparison = {
 };
 
 export class PeerEvidence {
-  /** The peer's last claim. Null for etcd, an earlier release, or a member with --divergence-check=false. */
+  /** The peer's last claim. Null for etcd, or a member with --divergence-check=false. */
   claim: Claim | null = null;
   samples: readonly StateSample[] = [];
   /** Whether the peer's claim contradicts this member's history, or is unrelated to it. */

@@ -1,6 +1,6 @@
 /** The file that keeps a diverged member quarantined across restarts. It holds the reason. */
 import { existsSync } from "node:fs";
-import { readWritten, removeDurably, writeDurably, type Logger } from "../../platform/base/index.js";
+import { readWritten, writeDurably, type Logger } from "../../platform/base/index.js";
 
 export class QuarantineMark {
   readonly path: string;
@@ -23,9 +23,5 @@ export class QuarantineMark {
     } catch (error) {
       this.#logger.warn("failed to record the quarantine", { path: this.path, error });
     }
-  }
-
-  clear(): void {
-    removeDurably(this.path);
   }
 }

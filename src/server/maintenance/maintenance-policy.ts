@@ -45,7 +45,7 @@ export interface MemberView {
   readonly id: bigint;
   readonly name: string;
   readonly isLearner: boolean;
-  /** "unsupported" stands for a connected member that makes no reports: etcd, or an older etcd-ts. */
+  /** "unsupported" stands for a connected member that makes no reports, as etcd does. */
   readonly report: MaintenanceReport | "unsupported" | "unreachable";
   /** Null if the size could not be determined. */
   readonly size: StorageSize | null;

@@ -17,7 +17,7 @@ import { decodeLogMetadata } from "../bootstrap/bootstrap.js";
 import { Containment } from "../disk/containment.js";
 import { DiskSpace } from "../disk/disk-space.js";
 import { DivergenceCheck } from "../divergence/divergence-check.js";
-import { HistoryFile } from "../divergence/history-file.js";
+import type { HistoryFile } from "../divergence/history-file.js";
 import { AutoMaintenance } from "../maintenance/auto-maintenance.js";
 import { Defragmentations } from "../maintenance/defragmentations.js";
 import type { ApplyClient, ApplyEvent } from "../requests/apply-client.js";
@@ -73,14 +73,16 @@ export class EtcdServer {
       leases: (view, start) => server?.core.leases.handleEvents(view, start),
       event: (event) => server && server.#onApplyEvent(event),
     });
-    server = new EtcdServer(ports, storage, await measureDisk(ports, storage), await loadHistory(ports, storage));
+    const disk = await measureDisk(ports, storage);
+    await storage.history.saveIfOutdated();
+    server = new EtcdServer(ports, storage, disk);
     // A new member has no data to check yet.
     if (!storage.isNew && hasFeature(ports.config, "InitialCorruptCheck")) await server.core.corruption?.initial();
     server.#run();
     return server;
   }
 
-  private constructor(ports: MemberPorts, storage: MemberStorage, disk: DiskSpace, history: HistoryFile) {
+  private constructor(ports: MemberPorts, storage: MemberStorage, disk: DiskSpace) {
     const { config } = ports;
     const { identity, apply } = storage;
     this.#ports = ports;
@@ -92,19 +94,23 @@ export class EtcdServer {
     this.memberId = identity.memberId;
     this.clusterId = identity.clusterId;
     this.snapshots = storage.clientSnapshots;
-    this.history = history;
+    this.history = storage.history;
     this.replies = new Replies(ports.sendReplies);
     this.passwords = new Passwords(ports.jobs, {
       cost: config.bcryptCost,
       threadsMax: ports.passwordThreads ?? 1,
       nowMs: ports.clock.nowMs,
     });
-    this.#backups = storage.openBackups(history);
+    this.#backups = storage.openBackups();
     const core = (this.core = this.#makeCore());
     const defragmentations = (this.defragmentations = new Defragmentations(this.replies));
     const parts = { ...ports, ...storage, core, disk, defragmentations };
     this.containment = config.containGrowth
-      ? new Containment({ ...parts, quotaBytes: quotaBytesOf(config.quotaBackendBytes) })
+      ? new Containment({
+          ...parts,
+          quotaBytes: quotaBytesOf(config.quotaBackendBytes),
+          showsNames: config.metricsKeyNames,
+        })
       : undefined;
     this.divergence = config.divergenceCheck ? this.#makeDivergenceCheck() : undefined;
     this.#maintenance = new AutoMaintenance({ ...parts, localId: identity.memberId });
@@ -135,7 +141,6 @@ export class EtcdServer {
       history: this.history,
       alarmBoard: alarmBoard && new AlarmBoard(alarmBoard),
       startMs: clock.wallMs(),
-      shortage: marks.lowDisk,
       onLogLoss: marks.setLost,
       removed: () => this.#onRemoved(),
     };
@@ -160,15 +165,14 @@ export class EtcdServer {
   #run(): void {
     const { core } = this;
     const { config, clock, network, garbage } = this.#ports;
-    const { identity, wal, apply, ready, peerSnapshots, marks } = this.#storage;
+    const { identity, start, wal, apply, ready, peerSnapshots, marks } = this.#storage;
     // Another installation with the same IDs can have reported the removal, and --force-new-cluster overrides it.
     if (config.checkMembership) marks.setRemoved(false);
-    // With this flag, the operator declares this member's data to be the cluster's.
-    if (config.forceNewCluster) marks.quarantine.clear();
     void peerSnapshots.dropUpTo(ready.consistentIndex);
     const ticker = new Ticker({ ...clock, intervalMs: config.heartbeatInterval, tick: () => this.#tick() });
     this.#timers.push(
       () => ticker.stop(),
+      start.follow(core, (error) => this.#ports.fatal("failed to check membership", { error })),
       clock.every(checkIntervalMs, () => this.#check()),
     );
     if (garbage !== undefined) this.#timers.push(clock.every(growthPollMs, () => this.#pollGarbage()));
@@ -176,6 +180,8 @@ export class EtcdServer {
       new PeerService({
         core,
         identity,
+        start,
+        electionMs: config.electionTimeout,
         snapshots: peerSnapshots,
         hashes: apply,
         tokens: this.tokens,
@@ -197,6 +203,7 @@ export class EtcdServer {
     this.core.tick();
     this.commitMonitor.tick();
     this.tokens.tick();
+    this.#storage.start.tick();
   }
 
   #check(): void {
@@ -329,12 +336,4 @@ async function measureDisk(
   disk.onPoll(() => spaceScarce.set(disk.isScarce ? 1 : 0));
   await disk.poll();
   return disk;
-}
-
-async function loadHistory({ logger }: MemberPorts, storage: MemberStorage): Promise<HistoryFile> {
-  const { paths, files, wal, log, ready } = storage;
-  const history = new HistoryFile({ path: paths.historyFile, files, walMetadata: wal.metadata, logger });
-  history.load(log, ready.consistentIndex);
-  await history.saveIfOutdated();
-  return history;
 }

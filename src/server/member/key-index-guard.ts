@@ -6,14 +6,8 @@
  *
  * Thread: main.
  */
-import { requestCost, type ApplyProgress } from "../../apply/index.js";
+import { isKeyIndexFull, requestCost, type ApplyProgress } from "../../apply/index.js";
 import type { Logger } from "../../platform/base/index.js";
-
-/**
- * The limit is this much higher while the store is compacted at its current revision. Keys that were deleted at that
- * revision stay in the index until a compaction at a later one, and only a write can create that revision.
- */
-const compactedFactor = 1.5;
 
 interface KeyIndexGuardOptions {
   readonly progress: Readonly<Pick<ApplyProgress, "keyIndexBytes" | "revision" | "compactRevision">>;
@@ -23,10 +17,21 @@ interface KeyIndexGuardOptions {
 
 export class KeyIndexGuard {
   readonly #options: KeyIndexGuardOptions;
-  #isFull = false;
+  #wasFull = false;
 
   constructor(options: KeyIndexGuardOptions) {
     this.#options = options;
+  }
+
+  get bytes(): number {
+    return this.#options.progress.keyIndexBytes;
+  }
+  get bytesMax(): number {
+    return this.#options.bytesMax;
+  }
+  get isFull(): boolean {
+    const { progress, bytesMax } = this.#options;
+    return isKeyIndexFull(progress.keyIndexBytes, bytesMax, progress.compactRevision === progress.revision);
   }
 
   /**
@@ -35,10 +40,9 @@ export class KeyIndexGuard {
    */
   rejects(field: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { progress, bytesMax, logger } = this.#options;
-    const factor = progress.compactRevision === progress.revision ? compactedFactor : 1;
-    const isFull = progress.keyIndexBytes >= factor * bytesMax;
-    if (isFull !== this.#isFull) {
-      this.#isFull = isFull;
+    const { isFull } = this;
+    if (isFull !== this.#wasFull) {
+      this.#wasFull = isFull;
       const fields = { "key-index-bytes": progress.keyIndexBytes, "max-key-index-bytes": bytesMax };
       if (isFull) logger.warn("key index is too large for the memory limit; rejecting writes", fields);
       else logger.info("key index fits the memory limit again; accepting writes", fields);

@@ -82,7 +82,7 @@ async function startSingleMember(flags: readonly string[] = []): Promise<Harness
   return harness;
 }
 
-test("rejects requests while more than 5,000 committed entries are unapplied", async () => {
+test("rejects requests only once a backlog of over 5,000 entries has waited for the request timeout", async () => {
   const harness = await startSingleMember();
   for (let callId = 1; callId <= 5001; callId++) {
     assert.equal(harness.core.requests.propose(putField, put, 0, put.length, callId, anonymousCaller), null);
@@ -90,9 +90,26 @@ test("rejects requests while more than 5,000 committed entries are unapplied", a
   harness.core.requests.flush();
   await nextTurn();
   assert.equal(harness.core.commitIndex, harness.progress.appliedIndex + 5001);
-  assert.equal(harness.propose(6000)?.message, "etcdserver: too many requests");
-  harness.applied();
+  assert.equal(harness.propose(6000), null);
+  harness.now += 7000;
   assert.equal(harness.propose(6001), null);
+  harness.now += 1;
+  assert.equal(harness.propose(6002)?.message, "etcdserver: too many requests");
+  harness.applied();
+  assert.equal(harness.propose(6003), null);
+});
+
+test("accepts requests for as long as each backlog is applied in time", async () => {
+  const harness = await startSingleMember();
+  for (let callId = 1; callId < 20_000; harness.now += 4000) {
+    for (let i = 0; i < 6000; i++)
+      harness.core.requests.propose(putField, put, 0, put.length, callId++, anonymousCaller);
+    harness.core.requests.flush();
+    await nextTurn();
+    assert.ok(harness.core.commitIndex > harness.progress.appliedIndex + 5000);
+    assert.equal(harness.propose(callId++), null);
+    harness.applied();
+  }
 });
 
 test("--feature-gates=PriorityRequest=true: accepts lease revokes while other requests are rejected", async () => {
@@ -102,6 +119,8 @@ test("--feature-gates=PriorityRequest=true: accepts lease revokes while other re
       harness.core.requests.propose(putField, put, 0, put.length, callId, anonymousCaller);
     harness.core.requests.flush();
     await nextTurn();
+    harness.propose(5999);
+    harness.now += 7001;
     const lease = Uint8Array.of(0x08, 7);
     const { requests } = harness.core;
     const revoke = requests.propose(RequestField.LeaseRevoke, lease, 0, lease.length, 6000, anonymousCaller);
@@ -635,17 +654,15 @@ function committed(harness: Harness): InternalRaftRequest[] {
 
 test("NOSPACE: proposes an alarm for this member when the apply thread reports that the quota is exceeded", async () => {
   const harness = await startSingleMember();
-  harness.core.onApplyEvent({ type: "noSpace", callId: 7 });
+  harness.core.onApplyEvent({ type: "noSpace" });
   await nextTurn();
   const alarms = committed(harness).flatMap(({ alarm }) => alarm ?? []);
   assert.deepEqual(
     alarms.map(({ action, memberID, alarm }) => [action, memberID, alarm]),
     [[1, 1n, 1]],
   );
-  assert.equal(harness.failed.get(7), undefined, "the call must not fail before the alarm is active");
   harness.core.onApplyEvent({ type: "alarms", index: 9, alarms: [{ memberId: 1n, alarm: 1 }] });
   assert.deepEqual(harness.core.space.alarms, [{ memberId: 1n, alarm: 1 }]);
-  assert.equal(harness.failed.get(7)?.message, "etcdserver: mvcc: database space exceeded");
 });
 
 test("auto-compaction: the leader proposes compactions as configured", async () => {

@@ -31,6 +31,7 @@ import { HeartbeatDelays } from "../raft/heartbeat-delays.js";
 import type { RaftListener, RaftLoop } from "../raft/raft-loop.js";
 import { makeRaftLoop } from "../raft/make-raft-loop.js";
 import { Pauses } from "../raft/pauses.js";
+import type { KeyRange } from "../../storage/mvcc/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
 import { highestOwnSequence } from "../requests/request-header.js";
 import { RequestIdGenerator } from "../requests/request-id.js";
@@ -98,7 +99,7 @@ export class MemberCore implements RaftListener {
 
   constructor(dependencies: MemberDependencies, state: MemberState) {
     const { config, identity, prng, startMs } = dependencies;
-    const { ready, log, joined = [] } = state;
+    const { ready, log } = state;
     this.#dependencies = dependencies;
     const ids = new RequestIdGenerator(identity.memberId, startMs);
     ids.startAbove(highestOwnSequence(log.batches, ids), prng);
@@ -112,7 +113,7 @@ export class MemberCore implements RaftListener {
     this.#heartbeats = new HeartbeatDelays(config.heartbeatInterval, dependencies.logger);
     this.#firstElection = new FirstElection(dependencies);
     this.requests = requests;
-    this.cluster = new Cluster({ ...parts, pauses, ids }, { ...ready, joined }, log.batches);
+    this.cluster = new Cluster({ ...parts, pauses, ids }, { ...state, ...ready }, log);
     const { barriers, bids, leaderCalls, survey, transfer, view } = this.cluster;
     this.tenants = new TenantSettings({ ...parts, view }, ready.tenants);
     const checkpointMs = dependencies.leaseCheckpointMs ?? leaseCheckpointMs;
@@ -178,6 +179,10 @@ export class MemberCore implements RaftListener {
   get commitIndex(): number {
     return this.raft.commitIndex;
   }
+  /** Whether this process has heard from a leader, or has been one. */
+  get hasHadLeader(): boolean {
+    return this.#leaderChanges > 0;
+  }
   /** The cluster version, such as "3.7.0". Null until one is set; the v3 API is not served before then. */
   get clusterVersion(): string | null {
     return this.cluster.view.version;
@@ -208,6 +213,11 @@ export class MemberCore implements RaftListener {
       failedReads: reads.failedCount,
       lateHeartbeats: this.#heartbeats.count,
     };
+  }
+
+  /** Resolves to the maximum size of the previous values that a delete of this range would return now. */
+  async previousBytes(range: KeyRange): Promise<number> {
+    return (await this.#dependencies.apply.measureDelete?.([range]))?.previousBytes ?? 0;
   }
 
   /** Whether the member's data may differ from the cluster's, so that it must not be served. */
@@ -363,7 +373,7 @@ export class MemberCore implements RaftListener {
     this.#resubmitHeld();
     raft.truncateLog();
     requests.proposals.expire(now, cluster);
-    this.#publisher.tick(now);
+    this.#publish();
     cluster.tick(stalledMs);
     const { progress } = this.#dependencies.apply;
     this.#autoCompaction?.tick(now, {
@@ -396,9 +406,21 @@ export class MemberCore implements RaftListener {
     this.raft.pump();
   }
 
+  /**
+   * Lets the member publish its attributes once its WAL shows that it has heard from a leader. Peers will report that
+   * its ID has run, and after a crash the member must be able to tell that it was the one (`stageOf`).
+   */
+  #publish(): void {
+    if (this.#publisher.isPublished) return;
+    const { node } = this.raft;
+    const isRecorded = node.log.lastIndex === 0 ? node.isAllDurable : node.log.termAt(node.durableIndex) > 1;
+    if (isRecorded) this.#publisher.tick(this.#dependencies.nowMs());
+  }
+
   /** Called when the WAL has made everything up to `token` durable. */
   onDurable(token: number): void {
     this.raft.durable(token);
+    if (!this.#publisher.isPublished) queueMicrotask(() => this.#publish());
     this.#dependencies.replies.flush();
   }
 
@@ -423,8 +445,7 @@ export class MemberCore implements RaftListener {
     if (leader !== none) {
       this.#leaderChanges++;
       this.symptoms.leaderHeard();
-      proposals.leaderHeard();
-      proposals.proposeHeld();
+      proposals.leaderChanged();
       reads.resend(this.#dependencies.nowMs());
     }
     // Deferred because the `pump` that reported the change is still running.
@@ -434,7 +455,7 @@ export class MemberCore implements RaftListener {
   #afterLeaderChange(): void {
     this.#resubmitHeld();
     this.#orphanedAlarms.check(this.#dependencies.nowMs());
-    this.#publisher.tick(this.#dependencies.nowMs());
+    this.#publish();
     this.cluster.leaderChanged();
     this.#dependencies.replies.flush();
   }
@@ -506,7 +527,7 @@ export class MemberCore implements RaftListener {
         if (event.callId !== 0) this.requests.calls.respondWithHeader(event.callId, new Uint8Array(0));
         break;
       case "noSpace":
-        this.space.appliedBeyondQuota(event.callId);
+        this.space.appliedBeyondQuota();
         break;
     }
     this.#dependencies.replies.flush();

@@ -12,7 +12,6 @@ import type { Backups } from "../backup/backups.js";
 import type { MemberIdentity, ReplayedLog } from "../bootstrap/bootstrap.js";
 import type { HistoryFile } from "../divergence/history-file.js";
 import type { DiskSpace } from "../disk/disk-space.js";
-import type { LowDiskMark } from "../disk/low-disk-mark.js";
 import type { Applier } from "../raft/raft-loop.js";
 import type { LogWriter } from "../raft/wal-writes.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
@@ -21,7 +20,7 @@ import type { StreamSink } from "../requests/replies.js";
 import type { FatalHandler } from "./server-dependencies.js";
 
 /** The interface to the apply thread that a member uses. */
-interface MemberApply extends Applier, CallerTable, Partial<Pick<ApplyClient, "tombstoneBytes">> {
+interface MemberApply extends Applier, CallerTable, Partial<Pick<ApplyClient, "measureDelete">> {
   readonly progress: Readonly<ApplyProgress>;
   /** See `ApplyChannel.revision`. */
   readonly revision: number;
@@ -34,10 +33,8 @@ interface MemberApply extends Applier, CallerTable, Partial<Pick<ApplyClient, "t
 
 /** Limits that replace the defaults. */
 export interface MemberLimits extends Partial<RaftLimits> {
-  /** How long a snapshot receiver may be silent before the Raft log stops retaining the entries that it needs next. */
+  /** How long a snapshot receiver may be silent before the WAL stops keeping the entries that it needs next. */
   readonly snapshotGraceMs?: number;
-  /** Maximum bytes of in-memory Raft log retained for snapshot receivers. */
-  readonly receiversBytesMax?: number;
 }
 
 /** The injected dependencies of `MemberCore`. */
@@ -56,10 +53,9 @@ export interface MemberDependencies {
   readonly alarmBoard?: Pick<AlarmBoard, "read"> | undefined;
   /** Free disk space. If omitted, the disk is never considered full. */
   readonly disk?: DiskSpace;
-  readonly shortage?: Pick<LowDiskMark, "isSet">;
   /** If omitted, backups are disabled. */
   readonly backups?: Backups | undefined;
-  readonly history?: Pick<HistoryFile, "add">;
+  readonly history?: Pick<HistoryFile, "add" | "identity">;
   /** Pauses the member while garbage is collected. Present only under a small memory limit. */
   readonly garbage?: { readonly isPaused: boolean } | undefined;
   readonly prng: Prng;
@@ -91,6 +87,8 @@ export interface MemberState {
   readonly ready: ApplyReady;
   /** The cluster's members, if this member has just joined it. */
   readonly joined?: readonly Member[];
+  /** See `ClusterState.departed`. */
+  readonly departed?: ReadonlySet<bigint>;
   /** Maximum bytes of entries after the last snapshot mark before the Raft log is truncated early. Default: 256 MiB. */
   readonly logBytesMax?: number | undefined;
 }

@@ -81,6 +81,7 @@ export class MemberHarness {
         appendSnapshotMark: () => {},
         appendInstall: () => assert.fail("unexpected snapshot"),
         release: () => {},
+        read: () => assert.fail("unexpected read"),
       },
       apply: {
         blocked: false,

@@ -35,6 +35,7 @@ export function addServerMetrics(server: EtcdServer): void {
   addLeaseMetrics(registry, server);
   addDivergenceMetrics(registry, server);
   addWithdrawalMetrics(registry, server);
+  addKeyIndexMetrics(registry, server);
 }
 
 function addRaftSettings(to: Registry, { config }: EtcdServer): void {
@@ -46,6 +47,16 @@ function addRaftSettings(to: Registry, { config }: EtcdServer): void {
     snapshot_count: String(config.snapshotCount),
   };
   to.gaugeVector("etcd_ts_raft_settings_info").with(labels).set(1);
+}
+
+function addKeyIndexMetrics(to: Registry, { core: { keyIndex } }: EtcdServer): void {
+  const bytes = to.gauge("etcd_key_index_bytes");
+  const full = to.gauge("etcd_key_index_full");
+  if (keyIndex.bytesMax < Infinity) to.gauge("etcd_key_index_limit_bytes").set(keyIndex.bytesMax);
+  to.onCollect(() => {
+    bytes.set(keyIndex.bytes);
+    full.set(Number(keyIndex.isFull));
+  });
 }
 
 function addWithdrawalMetrics(to: Registry, { core }: EtcdServer): void {

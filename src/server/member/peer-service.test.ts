@@ -15,6 +15,7 @@ function createService(): { harness: MemberHarness; core: MemberCore; service: P
     appendSnapshotMark: () => {},
     appendInstall: () => {},
     release: () => {},
+    read: () => assert.fail("unexpected read"),
     setQuiet: () => {},
     poll: () => {},
   };
@@ -25,6 +26,8 @@ function createService(): { harness: MemberHarness; core: MemberCore; service: P
   const service = new PeerService({
     core,
     identity: harness.dependencies.identity,
+    start: { admits: () => true, configuredId: 1n },
+    electionMs: 1000,
     snapshots: {
       open: () => assert.fail("unexpected snapshot request"),
       keep: () => Promise.resolve(),

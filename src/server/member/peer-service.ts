@@ -5,9 +5,10 @@
  */
 import { Permission } from "../../apply/index.js";
 import type { Tokens } from "../../state/auth/index.js";
-import { EtcdError, ErrDiverged, ErrLearnerNotReady } from "../../proto/errors/index.js";
+import { EtcdError, ErrDiverged, ErrLearnerNotReady, ErrUnhealthy } from "../../proto/errors/index.js";
 import { serverVersionText, type Member } from "../../state/membership/index.js";
 import type {
+  MemberView,
   PeerRpcCallback,
   PeerGuard,
   PeerHandler,
@@ -21,6 +22,7 @@ import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { AutoMaintenance } from "../maintenance/auto-maintenance.js";
 import type { MemberSnapshots } from "../raft/snapshot-sender.js";
 import type { MemberIdentity } from "../bootstrap/bootstrap.js";
+import type { Start } from "../bootstrap/start.js";
 import { anonymousCaller, invalidTokenCaller } from "../requests/callers.js";
 import type { MemberCore } from "./member-core.js";
 
@@ -30,6 +32,8 @@ type RpcHandlers = { readonly [T in PeerTopic]: (request: PeerRpcRequest<T>, don
 interface PeerServiceOptions {
   readonly core: MemberCore;
   readonly identity: MemberIdentity;
+  readonly start: Pick<Start, "admits" | "configuredId">;
+  readonly electionMs: number;
   readonly snapshots: MemberSnapshots;
   /** If omitted, HashKV requests from peers get a null response. */
   readonly hashes?: Pick<MemberHashes, "hashAt">;
@@ -55,7 +59,7 @@ export class PeerService implements PeerHandler {
   readonly #handlers: RpcHandlers = {
     version: (_request, done) => {
       const { backsUp = false } = this.#options;
-      done({ value: { server: serverVersionText, cluster: this.#clusterVersion, knowsTenants: true, backsUp } });
+      done({ value: { server: serverVersionText, cluster: this.#clusterVersion, runsEtcdTs: true, backsUp } });
     },
     members: (_request, done) => done({ value: { clusterId: this.clusterId, members: this.#members } }),
     hashKv: ({ revision }, done) => this.#handleHashKv(revision, done),
@@ -71,7 +75,8 @@ export class PeerService implements PeerHandler {
     health: (_request, done) => this.#handleHealth(done),
     bid: ({ id, priority }, done) =>
       this.#options.core.priority.receiveBid(id, priority, (value) => done(value === null ? null : { value })),
-    founder: (_request, done) => done({ value: this.#hasHistory ? null : this.#options.identity }),
+    // While a snapshot is installed, neither the store nor the Raft log tells which members have run.
+    view: (_request, done) => done(this.#options.core.raft.isInstalling ? null : { value: this.#view }),
     downgradeEnabled: (_request, done) => this.#handleDowngradeEnabled(done),
   };
 
@@ -82,13 +87,25 @@ export class PeerService implements PeerHandler {
     this.clusterId = options.identity.clusterId;
   }
 
-  /** False only from the bootstrap of a new cluster to its first election. A restored log starts after a snapshot. */
-  get #hasHistory(): boolean {
-    const { term, log } = this.#options.core.raft.node;
-    return term !== 1 || log.prevIndex !== 0;
+  get #view(): MemberView {
+    const { core, identity, start } = this.#options;
+    const { term, log, leader, appliedIndex } = core.raft.node;
+    return {
+      ...identity,
+      members: this.#members,
+      configuredId: start.configuredId,
+      // A restored Raft log starts after a snapshot.
+      isFounding: term === 1 && log.prevIndex === 0,
+      leaderId: leader,
+      appliedIndex,
+      usedIds: core.cluster.usedIds.list(),
+    };
   }
 
-  receive(messages: readonly Message[]): void {
+  receive(received: readonly Message[]): void {
+    const { core, start } = this.#options;
+    const messages = core.hasHadLeader ? received : received.filter(({ from }) => start.admits(from));
+    if (messages.length === 0) return;
     try {
       this.#options.core.receiveAll(messages);
       if (messages[messages.length - 1]!.kind === "heartbeat") this.#options.heartbeatReceived?.();
@@ -107,7 +124,8 @@ export class PeerService implements PeerHandler {
   }
 
   async receiveSnapshot(message: SnapshotMessage, bytes: SnapshotBytes): Promise<void> {
-    const { core, snapshots } = this.#options;
+    const { core, snapshots, start } = this.#options;
+    if (!start.admits(message.from)) throw new ErrUnhealthy();
     try {
       await snapshots.keep(message, bytes);
     } catch (error) {
@@ -143,8 +161,11 @@ export class PeerService implements PeerHandler {
     return this.#options.core.cluster.view.removed.has(id);
   }
 
-  removed(): void {
-    this.#options.removed();
+  /** While a leader replicates to this member, only that leader knows. Another peer may run on a leftover volume. */
+  removed(id: bigint): void {
+    const { core, electionMs, removed } = this.#options;
+    const isLed = core.isLeader || (core.leader !== none && core.symptoms.leaderSilentMs < electionMs);
+    if (!isLed || id === core.leader) removed();
   }
 
   handleRequest<T extends PeerTopic>(request: PeerRpcRequest<T>, done: PeerRpcCallback<T>): void {

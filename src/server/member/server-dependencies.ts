@@ -1,12 +1,12 @@
 /** What the process provides to `startServer`. */
+import type { ApplyMethods } from "../../apply/index.js";
 import type { Logger, Environment } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 
 export interface ServerDependencies {
   readonly config: Config;
-  /** Paths of the edge's methods, by method index. */
-  readonly methods: readonly string[];
+  readonly methods: ApplyMethods;
   readonly logger: Logger;
   /**
    * Called once this process has locked the data directory. Work that needs it may then start concurrently with the

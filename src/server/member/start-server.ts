@@ -12,20 +12,18 @@ import { openTokens } from "../../state/auth/index.js";
 import { volumeSpaceAsync } from "../../storage/backend/index.js";
 import { Backups } from "../backup/backups.js";
 import { destinationOptionsOf } from "../backup/store-options.js";
-import { openStorage, type StorageHooks } from "../bootstrap/storage.js";
+import { openStorage } from "../bootstrap/storage.js";
 import { SnapshotFiles } from "../cluster/snapshot-files.js";
 import { markLost } from "../disk/data-dir.js";
 import { DataVolumes } from "../disk/data-volumes.js";
 import { DatabaseLock } from "../disk/database-lock.js";
-import { LowDiskMark } from "../disk/low-disk-mark.js";
 import { noteQuota } from "../disk/quota-note.js";
-import { systemFiles } from "../disk/state-files.js";
 import { QuarantineMark } from "../divergence/quarantine-mark.js";
 import { systemClock } from "./clock.js";
 import { checkIntervalMs, EtcdServer } from "./etcd-server.js";
 import { GrowthCollector } from "./growth-collector.js";
 import { IdleMemory } from "./idle-memory.js";
-import type { MemberStorage } from "./ports.js";
+import type { MemberStorage, StorageHooks } from "./ports.js";
 import type { ServerDependencies } from "./server-dependencies.js";
 
 /** See `EtcdServer.start`. */
@@ -59,7 +57,7 @@ async function openDataDir(
   const { config, logger, network, environment = {} } = dependencies;
   const destination = await destinationOptionsOf(config);
   const storage = await openStorage({ ...dependencies, jobs }, hooks);
-  const { dataDir, identity, apply, wal } = storage;
+  const { dataDir, identity, apply, wal, history } = storage;
   const { paths } = dataDir;
   noteQuota(paths, config.quotaBackendBytes, logger);
   const databaseLock = config.memoryMlock ? await DatabaseLock.hold(paths.dbPath, logger) : null;
@@ -68,22 +66,23 @@ async function openDataDir(
   const common = { progress: apply.progress, jobs, registry, logger };
   return {
     ...storage,
+    logBytesMax: dataDir.logShares.logBytesMax,
     volumes: new DataVolumes(paths, wal, apply),
     volumeSpace: () => volumeSpaceAsync(config.dataDir),
-    paths,
-    files: systemFiles,
     marks: {
-      lowDisk: new LowDiskMark(paths.lowDiskMark),
       quarantine: new QuarantineMark(paths.quarantineMark, logger),
       setRemoved: (isRemoved) => (isRemoved ? writeDurably(paths.removedMark, "") : removeDurably(paths.removedMark)),
       setLost: () => markLost(paths),
     },
     peerSnapshots: new SnapshotFiles({ ...common, directory: paths.snapDir, client: snapshots, network }),
     clientSnapshots: snapshots,
-    openBackups: (history) =>
+    openBackups: () =>
       config.backupTo === ""
         ? undefined
-        : new Backups({ ...common, ...identity, config, environment, destination, snapshots, history }, storage),
+        : new Backups(
+            { ...common, ...identity, config, environment, destination, snapshots, history, backlogDir: paths.snapDir },
+            storage,
+          ),
     release: () => {
       databaseLock?.release();
       dataDir.release();

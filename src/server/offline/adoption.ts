@@ -6,7 +6,7 @@
  */
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { bytesText, type Logger } from "../../platform/base/index.js";
+import { bytesText, type Logger, shellWord } from "../../platform/base/index.js";
 import { BoltError, BoltFile } from "../../storage/bolt/index.js";
 import type { Config } from "../../platform/config/index.js";
 import { memberIdText } from "../../state/membership/index.js";
@@ -69,7 +69,7 @@ export async function adoptDataDir(held: HeldDataDir, config: AdoptionConfig, lo
 function adoptionDisabled(paths: MemberPaths, isMember: boolean): DataDirError {
   const command = isMember
     ? `etcdutl convert ${directoryFlags(paths)}`
-    : `etcdutl snapshot restore ${paths.dbPath} --data-dir NEW`;
+    : `etcdutl snapshot restore ${shellWord(paths.dbPath)} --data-dir NEW`;
   return new DataDirError(
     `${paths.dataDir} holds data in etcd's format, and --adopt-etcd-data-dir is false. Remove that flag, or run ` +
       `"${command}" (docs/migrate.md). Nothing was changed.`,
@@ -133,7 +133,7 @@ async function adoptDatabase(
       try {
         requireSpace(staging, estimatedBytes(file, staging));
         lastRevision = await makeMember(staging, (held) =>
-          writeNewCluster(held, { file, fileBytes }, { identity, members: [self] }, copying),
+          writeNewCluster(held, { file, fileBytes }, identity, copying),
         );
       } finally {
         file.close();

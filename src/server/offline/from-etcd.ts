@@ -139,7 +139,7 @@ function copyRestored(
   return writeNewCluster(
     held,
     source,
-    { identity: source.head, members },
+    { ...source.head, founders: members },
     { ...progress, onProgress, bumpRevision: 0 },
   );
 }

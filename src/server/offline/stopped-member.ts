@@ -10,7 +10,7 @@ import { checkDataDirComplete, checkNotUnfinished } from "../disk/directory-chec
 import { classifyDataDir } from "../disk/directory-state.js";
 import { finishSwitch } from "../disk/file-switch.js";
 import { checkLegacyNotOverwritten } from "../disk/legacy-layout.js";
-import { locateDatabase, memberPaths, type DataDirs } from "../disk/member-paths.js";
+import { locateDatabase, memberPaths, type DataDirs, type MemberPaths } from "../disk/member-paths.js";
 import { RestoreError } from "../disk/new-data-dir.js";
 
 /** Locks the member's directories. Throws RestoreError or DataDirError unless they hold a complete member. */
@@ -45,19 +45,21 @@ interface MemberLog {
  * Replays the whole WAL, as startup does. Throws WalError, or DataDirError if the database belongs to another member.
  */
 export async function readMemberLog({ paths, logShares }: HeldDataDir): Promise<MemberLog> {
-  const log = new ReplayedLog();
-  const wal = await Wal.open({
-    dir: paths.walDir,
-    segmentBytes: logShares.segmentBytes,
-    onDurable: () => {},
-    onFatal: () => {},
-  });
+  const wal = await Wal.open({ dir: paths.walDir, segmentBytes: logShares.segmentBytes, onFatal: () => {} });
+  const { identity, log } = await replayMemberWal(paths, wal);
+  await wal.close();
+  return { identity, log, cut: wal.truncation };
+}
+
+/** Replays a WAL that has just been opened, if it belongs to the database. Closes it on failure. */
+export async function replayMemberWal(paths: MemberPaths, wal: Wal) {
   try {
-    const { identity, pairId } = decodeLogMetadata(wal.metadata);
-    checkPairId(paths, pairId);
+    const [metadata, log] = [decodeLogMetadata(wal.metadata), new ReplayedLog()];
+    checkPairId(paths, metadata.pairId);
     await wal.replay(log);
-    return { identity, log, cut: wal.truncation };
-  } finally {
+    return { ...metadata, log };
+  } catch (error) {
     await wal.close();
+    throw error;
   }
 }

@@ -141,7 +141,7 @@ const unappliedConditionalChange =
 
 const quarantined =
   "this member is quarantined, because its data differs from its cluster's, which etcd would not notice. Decide which " +
-  "side to keep (docs/divergence.md#recover): replace this member, or continue from it with --force-new-cluster and " +
+  "side to keep (docs/corruption.md#recover): replace this member, or continue from it with --force-new-cluster and " +
   "convert it afterwards. Nothing was changed";
 
 const unfinishedReplacement =

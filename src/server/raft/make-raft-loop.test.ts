@@ -9,7 +9,6 @@ import type { WalAppend } from "../../storage/wal/index.js";
 import { MemberCore } from "../member/member-core.js";
 import { MemberHarness } from "../member/member-harness.test-support.js";
 import { anonymousCaller } from "../requests/callers.js";
-import { receiversBytesFor } from "./make-raft-loop.js";
 import type { MemberSnapshots } from "./snapshot-sender.js";
 
 const putField = 4;
@@ -86,6 +85,7 @@ async function* noBytes(): AsyncGenerator<Uint8Array, void> {}
 class Sender extends Harness {
   sentIndex = 0;
   snapshotsSent = 0;
+  releasedIndex = 0;
 
   static async start(logBytesMax: number): Promise<Sender> {
     const harness = new Sender([], logBytesMax);
@@ -104,6 +104,8 @@ class Sender extends Harness {
     };
     Object.assign(harness.dependencies.snapshots, { open });
     Object.assign(harness.dependencies.network, { sendSnapshot });
+    const release = (index: number): void => void (harness.releasedIndex = index);
+    Object.assign(harness.dependencies.wal, { release, read: () => Promise.reject(new Error("I/O error")) });
     await harness.becomeLeader();
     await harness.write();
     harness.sentIndex = harness.log.lastIndex;
@@ -231,28 +233,34 @@ test("builds no appends while a connection has no room, and then sends the entri
   );
 });
 
-test("does not send another snapshot to a receiver that lacks a few large entries", async () => {
-  const harness = await Sender.start(10_000);
-  await harness.write(harness.sentIndex);
-  assert.equal(harness.log.prevIndex, harness.sentIndex);
-});
-
-test("drops the entries retained for a snapshot receiver once it has caught up, even without writes", async () => {
+test("keeps the entries for a snapshot's receiver in the WAL, not in memory, until it has caught up", async () => {
   const harness = await Sender.start(10_000);
   await harness.write();
-  assert.equal(harness.log.prevIndex, harness.sentIndex, "the receiver resumes after the snapshot");
+  assert.deepEqual([harness.log.prevIndex, harness.releasedIndex], [harness.log.lastIndex, harness.sentIndex]);
   harness.receive("acknowledgment", { from: 3n, index: harness.log.lastIndex });
   harness.core.tick();
-  assert.equal(harness.log.prevIndex, harness.log.lastIndex);
+  assert.equal(harness.releasedIndex, harness.log.lastIndex, "no further write is needed");
 });
 
-test("retains entries for snapshot receivers up to the quota, as far as memory allows", () => {
-  const gib = 2 ** 30;
-  const retained = (quota: number, available: number): number => receiversBytesFor(quota * gib, available * gib) / gib;
-  assert.deepEqual(
-    [retained(0, 16), retained(1, 16), retained(8, 16), retained(32, 16), retained(-1, 16), retained(32, 1)],
-    [2, 2, 8, 16, 16, 1],
-  );
+test("sends another snapshot if the WAL cannot be read", async () => {
+  const harness = await Sender.start(10_000);
+  await harness.write();
+  harness.receive("acknowledgment", { from: 3n, index: harness.sentIndex });
+  await settled();
+  harness.core.tick();
+  harness.receive("heartbeatResponse", { from: 3n });
+  await settled();
+  assert.deepEqual([harness.snapshotsSent, harness.fatals], [2, []]);
+});
+
+test("a forced truncation also withholds the entries that the WAL keeps for a receiver", async () => {
+  const harness = await Sender.start(10_000);
+  await harness.write();
+  const { raft } = harness.core;
+  assert.equal(raft.node.compactedIndex, harness.sentIndex);
+  raft.cutUpTo(harness.sentIndex + 5);
+  raft.truncateLog();
+  assert.ok(raft.node.compactedIndex >= harness.sentIndex + 5);
 });
 
 test("only a sole voter campaigns at startup", () => {

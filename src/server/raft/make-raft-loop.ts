@@ -1,6 +1,4 @@
 /** Sets up Raft for a member, with etcd's settings and the state recovered from disk. */
-import { totalmem } from "node:os";
-import { quotaBytesOf } from "../../apply/index.js";
 import { bufferBytes, memoryBudget } from "../../platform/base/index.js";
 import { none, type RaftLimits } from "../../raft/index.js";
 import { LogTruncation } from "../disk/log-truncation.js";
@@ -18,22 +16,14 @@ const raftLimits: RaftLimits = {
   // Without this limit, proposals forwarded to a leader whose apply thread has stalled would exhaust its memory. The
   // lower bound has room for the backlogs of seven members with the smallest memory limit.
   unappliedBytesMax: Math.max(48 << 20, bufferBytes("unappliedEntries")),
+  // The lower bound keeps the apply thread busy during the round trip that resumes the stream.
+  catchUpBytesMax: Math.max(8 << 20, bufferBytes("pendingEntries")),
 };
 
 /** Default size of the Raft log, in bytes, at which it is truncated early. */
 const defaultLogBytesMax = bufferBytes("raftLog");
-/**
- * Memory available to the process. Up to a quarter of it may hold Raft entries that followers will need after the
- * snapshot that they are receiving, while writes continue.
- */
-const memoryBytes = Math.min(totalmem(), memoryBudget().limitBytes);
-/** Under a low limit, the other budgets leave room for only half as much. */
-const receiversShare = memoryBudget().bufferShare < 1 ? 1 / 8 : 1 / 4;
-
-/** Returns the limit on those entries. It grows with the quota, because a larger snapshot takes longer to arrive. */
-export function receiversBytesFor(quotaBackendBytes: number, availableBytes = memoryBytes * receiversShare): number {
-  return Math.max(defaultLogBytesMax, Math.min(availableBytes, Math.max(2 ** 31, quotaBytesOf(quotaBackendBytes))));
-}
+/** Default for `MemberLimits.snapshotGraceMs`. */
+const defaultGraceMs = 30_000;
 
 /** Creates the loop together with its log truncation and snapshot sender. */
 export function makeRaftLoop(
@@ -45,8 +35,7 @@ export function makeRaftLoop(
   const { snapshotCount, snapshotCatchupEntries: catchupEntries } = config;
   const { log, ready } = state;
   const logBytesMax = Math.min(state.logBytesMax ?? Infinity, defaultLogBytesMax);
-  const receiversBytesMax = limits?.receiversBytesMax ?? receiversBytesFor(config.quotaBackendBytes);
-  const truncation = new LogTruncation({ snapshotCount, catchupEntries, logBytesMax, receiversBytesMax }, log.mark);
+  const truncation = new LogTruncation({ snapshotCount, catchupEntries, logBytesMax }, log.mark);
   // The store may have applied conf changes that follow the WAL's last snapshot record.
   if (ready.confState !== null) truncation.confChanged(ready.consistentIndex, ready.confState);
   truncation.appended(log.batches.reduce((sum, { bytes }) => sum + bytes.length, 0));
@@ -55,12 +44,13 @@ export function makeRaftLoop(
     loop.pump();
   };
   const id = identity.memberId;
-  const snapshots = new SnapshotSender({ ...dependencies, id, report, truncation, graceMs: limits?.snapshotGraceMs });
+  const snapshots = new SnapshotSender({ ...dependencies, id, report });
   const logger = dependencies.logger.named("raft");
   const electionTicks = Math.floor(config.electionTimeout / config.heartbeatInterval);
+  const catchUpGraceTicks = Math.ceil((limits?.snapshotGraceMs ?? defaultGraceMs) / config.heartbeatInterval);
   const loop: RaftLoop = new RaftLoop(
     { ...dependencies, ...parts, truncation, snapshots, logger },
-    { ...raftLimits, ...limits, id, electionTicks, preVote: config.preVote, prng, logger },
+    { ...raftLimits, ...limits, id, electionTicks, catchUpGraceTicks, preVote: config.preVote, prng, logger },
     {
       hardState: log.hardState ?? { term: 0, vote: none, commit: 0 },
       prevIndex: log.mark.index,

@@ -38,7 +38,7 @@ function createHarness() {
   const waiters = new Waiters();
   const ids = new RequestIdGenerator(self, 1);
   const truncation = new LogTruncation(
-    { snapshotCount: 10, catchupEntries: 2, logBytesMax: 1 << 20, receiversBytesMax: 1 << 20 },
+    { snapshotCount: 10, catchupEntries: 2, logBytesMax: 1 << 20 },
     { index: 0, confState: emptyConfState },
   );
   const listener: RaftListener = { leaderChanged: () => {}, readConfirmed: () => {}, committedIn: () => {} };
@@ -51,6 +51,7 @@ function createHarness() {
         appendSnapshotMark: (mark) => void marks.push(mark),
         appendInstall: ({ index }, _hardState, token) => void installMarks.push({ index, token }),
         release: () => {},
+        read: () => assert.fail("unexpected read"),
       },
       apply: {
         blocked: false,
@@ -60,7 +61,7 @@ function createHarness() {
         commitLimit: () => assert.fail("applied ahead of the WAL"),
         install: (index) => void installed.push(index),
       },
-      snapshots: { send: () => assert.fail("unexpected snapshot"), neededIndex: () => Infinity, logCut: () => {} },
+      snapshots: { send: () => assert.fail("unexpected snapshot") },
       network: {
         acknowledgeWhenDurable: () => false,
         hasRoom: () => true,
@@ -87,6 +88,8 @@ function createHarness() {
       windowBytesMax: Infinity,
       applyingBytesMax: Infinity,
       unappliedBytesMax: Infinity,
+      catchUpBytesMax: Infinity,
+      catchUpGraceTicks: 0,
       prng: new SeededPrng(1),
       logger: silentLogger,
     },

@@ -13,6 +13,7 @@ import {
   none,
   RaftNode,
   type Acknowledgment,
+  type EntriesRead,
   type RaftPorts,
   type RaftSettings,
   type RecoveredState,
@@ -67,12 +68,12 @@ export interface RaftLoopOptions {
   readonly wal: LogWriter;
   readonly apply: Applier;
   readonly network: Pick<PeerNetwork, "send" | "flush" | "hasRoom" | "acknowledgeWhenDurable">;
-  readonly snapshots: Pick<SnapshotSender, "send" | "neededIndex" | "logCut">;
+  readonly snapshots: Pick<SnapshotSender, "send">;
   readonly waiters: Waiters;
   readonly ids: RequestIdGenerator;
   readonly truncation: LogTruncation;
   /** Notified of each batch appended to the WAL, and asked whether the WAL must reuse its segments early. */
-  readonly disk?: Pick<DiskSpace, "appended" | "walReleaseIndex"> | undefined;
+  readonly disk?: Pick<DiskSpace, "appended" | "walReleaseIndex" | "canKeepEntries"> | undefined;
   /** Both are notified of each batch passed to the apply thread. */
   readonly backups?: { committed(batch: EntryBatch): void } | undefined;
   readonly history?: { add(batch: EntryBatch): void };
@@ -107,6 +108,9 @@ export class RaftLoop {
   #pendingBytes = 0;
   #isPumping = false;
   #mustSaveCommit = false;
+  /** The index up to which the WAL has been released. */
+  #releasedIndex = 0;
+  #isStopped = false;
 
   constructor(options: RaftLoopOptions, settings: RaftSettings, recovered: RecoveredState) {
     const { network, wal, apply, nowMs, logger } = options;
@@ -119,6 +123,8 @@ export class RaftLoop {
       hasRoom: (id) => network.hasRoom(id),
       sendSnapshot: (to, term) =>
         options.snapshots.send(to, term, Math.max(this.#flushedIndex, this.node.log.prevIndex)),
+      readEntries: (read) => void this.#readEntries(read),
+      canKeepEntries: () => options.disk?.canKeepEntries ?? true,
       wantsEntriesAhead: () => this.writes.isSlow && this.hasMemoryForMore,
       readConfirmed: (context, index) => this.#confirmedReads.push({ context, index }),
     };
@@ -337,6 +343,7 @@ export class RaftLoop {
 
   /** Writes any unwritten commit index. Must be called before the WAL is closed. */
   stop(): void {
+    this.#isStopped = true;
     this.#commitTimer.close();
     this.pump();
     this.node.saveCommit();
@@ -365,6 +372,19 @@ export class RaftLoop {
     return token;
   }
 
+  async #readEntries(read: EntriesRead): Promise<void> {
+    const { wal, logger } = this.#options;
+    if (this.#isStopped) return;
+    const batches = await wal.read(read).catch((error: unknown) => {
+      const fields = { "remote-peer-id": memberIdText(read.to), index: read.firstIndex, error: String(error) };
+      logger.warn("failed to read entries for a follower from the WAL", fields);
+      return [];
+    });
+    if (this.#isStopped) return;
+    this.node.entriesRead(read, batches);
+    this.pump();
+  }
+
   /** Lets the leader delay the commit index of these entries, unless a client of this member may be waiting for it. */
   #withDemand(acknowledgment: Acknowledgment, batches: readonly EntryBatch[]): Acknowledgment {
     if (this.#options.waiters.open > 0) return acknowledgment;
@@ -379,7 +399,7 @@ export class RaftLoop {
 
   /**
    * Requests truncation of the Raft log up to `index`, so that those entries are never sent to a joining member that
-   * runs etcd or an older version.
+   * runs etcd.
    */
   cutUpTo(index: number): void {
     this.#options.truncation.forceTruncationTo(index);
@@ -390,28 +410,38 @@ export class RaftLoop {
    * because followers can catch up while there is nothing to apply.
    */
   truncateLog(): void {
-    const { truncation, snapshots, wal, disk, logger } = this.#options;
+    const { truncation, wal, disk, logger } = this.#options;
     const { node } = this;
     const { voters, learners, votersOutgoing } = node.confState;
     const flushedIndex = this.#flushedIndex;
     const followers = {
       areNone: voters.length === 1 && learners.length === 0 && votersOutgoing.length === 0,
-      neededIndex: snapshots.neededIndex(node),
       replicatedIndex: node.replicatedIndex,
     };
     const needsSegment = flushedIndex >= (disk?.walReleaseIndex ?? Infinity);
     const cut = truncation.next(flushedIndex, node.log, followers, needsSegment);
     // The last mark may already cover the segment, after a restart or a snapshot from the leader.
     if (needsSegment) wal.release(flushedIndex);
-    if (cut === null) return;
-    snapshots.logCut(cut.compactIndex);
-    if (cut.mark !== null) {
-      wal.appendSnapshotMark(cut.mark, this.writes.start());
-      wal.release(cut.mark.index);
+    const mark = cut?.mark ?? null;
+    if (mark !== null) {
+      wal.appendSnapshotMark(mark, this.writes.start());
       // The database is the snapshot, and has been flushed up to here.
-      logger.info("saved snapshot to disk", { "snapshot-index": cut.mark.index });
+      logger.info("saved snapshot to disk", { "snapshot-index": mark.index });
     }
-    node.compact(cut.compactIndex);
-    if (cut.mark !== null) this.writes.awaitAll();
+    this.#compact(cut?.compactIndex ?? node.log.prevIndex, needsSegment ? Infinity : node.neededIndex);
+    if (mark !== null) this.writes.awaitAll();
+  }
+
+  /** Drops the entries up to `index` from memory, and those up to the mark from the WAL, unless they follow `neededIndex`. */
+  #compact(index: number, neededIndex: number): void {
+    const { truncation, wal } = this.#options;
+    const { markIndex, withheldIndex } = truncation;
+    const unneededIndex = Math.max(withheldIndex, Math.min(neededIndex, Math.max(markIndex, index)));
+    this.node.compact(index, unneededIndex);
+    // The mark of a snapshot from the leader is ahead of the database until that is installed.
+    const releasedIndex = Math.min(unneededIndex, markIndex, this.#flushedIndex);
+    if (releasedIndex <= this.#releasedIndex) return;
+    this.#releasedIndex = releasedIndex;
+    wal.release(releasedIndex);
   }
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../platform/base/index.js";
 import { emptyConfState } from "../../proto/index.js";
-import type { MemberProgress, RaftNode, SnapshotMessage } from "../../raft/index.js";
+import type { SnapshotMessage } from "../../raft/index.js";
 import { SnapshotSender } from "./snapshot-sender.js";
 
 interface Sending {
@@ -20,7 +20,6 @@ function createHarness() {
   const sending: Sending[] = [];
   const reports: [to: bigint, term: number, index: number | null][] = [];
   const dropped: bigint[] = [];
-  let now = 0;
   const sender = new SnapshotSender({
     id: 1n,
     snapshots: {
@@ -28,19 +27,11 @@ function createHarness() {
     },
     network: { sendSnapshot: (message, _bytes, done) => void sending.push({ message, done }) },
     report: (...outcome) => reports.push(outcome),
-    nowMs: () => now,
-    truncation: { isNearEnd: (index) => index >= 90 },
+    nowMs: () => 0,
     logger: silentLogger,
   });
   const send = (to: bigint, indexMin = 3): void => sender.send(to, term, indexMin);
-  return { sender, sending, dropped, reports, send, advance: (ms: number) => (now += ms) };
-}
-
-/** Returns a leader that has this view of member 2. */
-function leaderWith(match: number, isActive: boolean): Pick<RaftNode, "progress" | "log"> {
-  const member: MemberProgress = { id: 2n, match, next: match + 1, mode: "probing", isLearner: false, isActive };
-  const log = { prevIndex: 0, lastIndex: 100, termAt: () => term, indexBeforeNewest: () => 0, bytesAfter: () => 0 };
-  return { progress: () => [member], log };
+  return { sending, dropped, reports, send };
 }
 
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -63,40 +54,6 @@ test("does not send a store from which the Raft log cannot continue", () => {
   const { sending, dropped, reports, send } = createHarness();
   send(2n, 6);
   assert.deepEqual([sending, dropped, reports], [[], [2n], [[2n, term, null]]]);
-});
-
-test("retains the entries that a receiver needs until it has caught up or been silent for 30 s", () => {
-  const { sender, sending, send, advance } = createHarness();
-  const needed = (match: number, isActive = true): number => sender.neededIndex(leaderWith(match, isActive));
-  assert.equal(needed(0), Infinity);
-  send(2n);
-  advance(60_000);
-  assert.equal(needed(0, false), 3, "it is still being sent");
-  sending[0]!.done(null);
-  assert.equal(needed(0, false), 3);
-  advance(30_000);
-  assert.equal(needed(0, false), 3);
-  assert.equal(needed(50), 50);
-  assert.equal(needed(90), Infinity, "it is within the normal catch-up distance");
-  assert.equal(needed(50), Infinity);
-  send(2n);
-  sending[1]!.done(null);
-  assert.equal(needed(50, false), 50);
-  advance(30_001);
-  assert.equal(needed(50, false), Infinity);
-});
-
-test("retains nothing after a failed transfer, or once the Raft log is truncated past the receiver", () => {
-  const { sender, sending, send } = createHarness();
-  const needed = (): number => sender.neededIndex(leaderWith(0, true));
-  send(2n);
-  sending[0]!.done(new Error("transfer failed"));
-  assert.equal(needed(), Infinity);
-  send(2n);
-  sender.logCut(3);
-  assert.equal(needed(), 3);
-  sender.logCut(4);
-  assert.equal(needed(), Infinity);
 });
 
 test("drops a snapshot beyond 16 in flight, and reports that to Raft only after the call has returned", async () => {

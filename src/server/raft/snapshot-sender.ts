@@ -6,12 +6,9 @@ import type { Logger } from "../../platform/base/index.js";
 import { memberIdText } from "../../state/membership/index.js";
 import type { PeerNetwork, SnapshotBytes } from "../../peer/index.js";
 import type { RaftNode, Snapshot, SnapshotMessage } from "../../raft/index.js";
-import type { LogTruncation } from "../disk/log-truncation.js";
 
 /** Maximum number of concurrent snapshot transfers. */
 const inFlightMax = 16;
-/** Default for `graceMs`. */
-const defaultGraceMs = 30_000;
 
 /** The store as a file that is ready to be sent. */
 export interface OpenSnapshot {
@@ -43,74 +40,17 @@ interface SnapshotSenderOptions {
   readonly network: Pick<PeerNetwork, "sendSnapshot">;
   /** Reports the outcome of a transfer to Raft. */
   readonly report: RaftNode["snapshotEnded"];
-  /**
-   * How long a follower that was sent a snapshot may be silent before the Raft log stops retaining the entries that it
-   * needs next.
-   */
-  readonly graceMs?: number | undefined;
-  /** Decides whether a follower that was sent a snapshot has caught up with the Raft log. */
-  readonly truncation: Pick<LogTruncation, "isNearEnd">;
   readonly nowMs: () => number;
   readonly logger: Logger;
-}
-
-/** A follower that is receiving a snapshot, or has received one and not yet caught up. */
-interface Receiver {
-  /** The follower needs the entries after this index. */
-  index: number;
-  isSending: boolean;
-  /** When the follower last responded or its transfer was last seen in progress. */
-  lastActiveMs: number;
 }
 
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
   #inFlight = 0;
   readonly #failures = new Map<bigint, { readonly count: number; readonly lastMs: number }>();
-  readonly #receivers = new Map<bigint, Receiver>();
 
   constructor(options: SnapshotSenderOptions) {
     this.#options = options;
-  }
-
-  /**
-   * Returns the lowest index after which a follower that is catching up from a snapshot still needs entries, or
-   * Infinity if there is no such follower. Must be called on every tick.
-   */
-  neededIndex(node: Pick<RaftNode, "progress" | "log">): number {
-    const { nowMs, graceMs = defaultGraceMs, truncation } = this.#options;
-    if (this.#receivers.size === 0) return Infinity;
-    const progress = node.progress();
-    let needed = Infinity;
-    for (const [id, receiver] of this.#receivers) {
-      const member = progress.find((each) => each.id === id);
-      if (receiver.isSending || member?.isActive === true) receiver.lastActiveMs = nowMs();
-      const match = member?.match ?? 0;
-      const hasCaughtUp = match >= receiver.index && truncation.isNearEnd(match, node.log);
-      // A non-leader has no Raft progress for any member and may become leader again, so it keeps tracking the
-      // followers that it sent snapshots to.
-      const isRemoved = member === undefined && progress.length > 0;
-      const isGone = isRemoved || nowMs() - receiver.lastActiveMs > graceMs;
-      receiver.index = Math.max(receiver.index, match);
-      if (hasCaughtUp || isGone) this.#receivers.delete(id);
-      else needed = Math.min(needed, receiver.index);
-    }
-    return needed;
-  }
-
-  /**
-   * Called when the Raft log has been truncated up to `index`. Followers that are catching up from a snapshot and
-   * needed earlier entries will get another snapshot.
-   */
-  logCut(index: number): void {
-    for (const [id, receiver] of this.#receivers) {
-      if (receiver.index >= index) continue;
-      this.#receivers.delete(id);
-      this.#options.logger.warn(
-        "truncated the Raft log before a follower caught up from its snapshot; it will be sent another snapshot",
-        { "remote-peer-id": memberIdText(id), "compact-index": index },
-      );
-    }
   }
 
   /** Sends the store to a follower, as the leader of `term`. The store must include the entries up to `indexMin`. */
@@ -125,9 +65,7 @@ export class SnapshotSender {
       return;
     }
     this.#inFlight++;
-    const receiver = { index: indexMin, isSending: true, lastActiveMs: nowMs() };
-    this.#receivers.set(to, receiver);
-    const finish = (result: number | Error): void => this.#finishTransfer(to, term, receiver, result);
+    const finish = (result: number | Error): void => this.#finishTransfer(to, term, result);
     snapshots.open(to, (file) => {
       if (file instanceof Error) return finish(file);
       const { snapshot } = file;
@@ -146,17 +84,14 @@ export class SnapshotSender {
   }
 
   /** `result` is the index of the delivered snapshot, or the reason for the failure. */
-  #finishTransfer(to: bigint, term: number, receiver: Receiver, result: number | Error): void {
+  #finishTransfer(to: bigint, term: number, result: number | Error): void {
     const { report, logger, nowMs } = this.#options;
     this.#inFlight--;
-    receiver.isSending = false;
     if (typeof result === "number") {
       this.#failures.delete(to);
       return report(to, term, result);
     }
     this.#failures.set(to, { count: (this.#failures.get(to)?.count ?? 0) + 1, lastMs: nowMs() });
-    // Raft will send another one, which may be newer.
-    if (this.#receivers.get(to) === receiver) this.#receivers.delete(to);
     logger.warn("failed to send database snapshot", { to: memberIdText(to), error: String(result) });
     report(to, term, null);
   }

@@ -8,6 +8,7 @@
  */
 import { durationText, Fifo, type EntryBatch, type Logger } from "../../platform/base/index.js";
 import type { HardState, SnapshotMark } from "../../proto/index.js";
+import type { EntriesRead } from "../../raft/index.js";
 
 /** The part of the WAL (`Wal` in storage/wal) that a member uses. A write's token is its number. */
 export interface LogWriter {
@@ -24,6 +25,7 @@ export interface LogWriter {
   /** Records that a snapshot is to be installed, which invalidates all earlier entries. */
   appendInstall(mark: SnapshotMark, hardState: HardState, token: number): void;
   release(index: number): void;
+  read(read: EntriesRead): Promise<EntryBatch[]>;
 }
 
 /** Writes that take longer than this are logged. */

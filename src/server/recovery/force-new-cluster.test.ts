@@ -15,6 +15,7 @@ import {
   applyJointChange,
   confChangesIn,
   encodeSwap,
+  formatContext,
   formatMember,
   formatPromoteContext,
   type Member,
@@ -30,20 +31,32 @@ const member = (id: bigint, isLearner = false): Member => ({
   isLearner,
 });
 
-function force(log: ReplayedLog, confState: ConfState, localId: bigint): EntryBatch | null {
+function force(log: ReplayedLog, confState: ConfState, localId: bigint): EntryBatch[] {
   const members = [...confState.voters.map((id) => member(id)), ...confState.learners.map((id) => member(id, true))];
   const ready = { confState, members, removedMembers: [], consistentIndex: 0 };
-  return forceNewCluster({ log, ready, learnersMax: 1 }, { localId, keepsWal: false, logger: silentLogger });
+  return forceNewCluster({ log, ready, learnersMax: 1 }, localId, silentLogger);
 }
+
+function logOf(commit: number, ...entries: { type: EntryType; data: Uint8Array }[]): ReplayedLog {
+  const log = new ReplayedLog();
+  for (const [i, entry] of entries.entries()) log.entriesRecord(EntryBatch.single({ term: 1, index: i + 1, ...entry }));
+  log.hardStateRecord({ term: 1, vote: 0n, commit });
+  return log;
+}
+
+const removal = (nodeId: bigint, context: Uint8Array = new Uint8Array(0)) => ({
+  type: EntryType.ConfChange,
+  data: encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId, context }),
+});
+
+const put = { type: EntryType.Normal, data: encodeInternalRaftRequest({ put: {} }) };
 
 test("leaves any member as the only voter, whichever entries of a replacement are committed", () => {
   const before: ConfState = { ...emptyConfState, voters: [1n, 2n, 3n], learners: [4n] };
   for (const localId of [1n, 3n, 4n]) {
     for (const commit of [0, 1, 2]) {
-      const log = new ReplayedLog();
-      for (const [i, data] of [encodeSwap({ oldId: 3n, newId: 4n }), new Uint8Array(0)].entries())
-        log.entriesRecord(EntryBatch.single({ term: 1, index: i + 1, type: EntryType.ConfChangeV2, data }));
-      log.hardStateRecord({ term: 1, vote: 0n, commit });
+      const swap = [encodeSwap({ oldId: 3n, newId: 4n }), new Uint8Array(0)];
+      const log = logOf(commit, ...swap.map((data) => ({ type: EntryType.ConfChangeV2, data })));
       force(log, before, localId);
       let state = before;
       for (const batch of log.batches) {
@@ -62,25 +75,16 @@ test("leaves any member as the only voter, whichever entries of a replacement ar
 });
 
 test("removes a new voter although the WAL holds an attempt to abandon its replacement", () => {
-  const log = new ReplayedLog();
-  const context = Buffer.from('{"id":4,"onlyIfLearner":true}');
-  const data = encodeRaftConfChange({ type: ConfChangeType.RemoveNode, nodeId: 4n, context });
-  log.entriesRecord(EntryBatch.single({ term: 1, index: 1, type: EntryType.ConfChange, data }));
-  log.hardStateRecord({ term: 1, vote: 0n, commit: 1 });
+  const log = logOf(1, removal(4n, Buffer.from('{"id":4,"onlyIfLearner":true}')));
   const entries = force(log, { ...emptyConfState, voters: [1n, 4n] }, 1n);
-  assert.equal(decodeRaftConfChange(entries!.bytes).nodeId, 4n);
+  assert.equal(decodeRaftConfChange(entries[0]!.bytes).nodeId, 4n);
 });
 
 test("a sole voter keeps a write that follows the rejected addition of a voter", () => {
-  const log = new ReplayedLog();
   const context = formatMember({ ...member(1n), id: 2n });
   const data = encodeRaftConfChange({ type: ConfChangeType.AddNode, nodeId: 2n, context });
-  log.entriesRecord(EntryBatch.single({ term: 1, index: 1, type: EntryType.ConfChange, data }));
-  log.entriesRecord(
-    EntryBatch.single({ term: 1, index: 2, type: EntryType.Normal, data: encodeInternalRaftRequest({ put: {} }) }),
-  );
-  log.hardStateRecord({ term: 1, vote: 0n, commit: 1 });
-  assert.equal(force(log, { ...emptyConfState, voters: [1n] }, 1n), null);
+  const log = logOf(1, { type: EntryType.ConfChange, data }, put);
+  assert.deepEqual(force(log, { ...emptyConfState, voters: [1n] }, 1n), []);
   assert.equal(log.hardState?.commit, 2);
 });
 
@@ -94,15 +98,27 @@ test("removes a learner that this member accepted only when it started, whether 
     { type: EntryType.Normal, data: encodeInternalRaftRequest({ clusterMemberAttrSet: { memberID: 3n } }) },
     change(ConfChangeType.AddNode, formatPromoteContext(3n)),
   ];
-  const removedAt = (commit: number): unknown[] => {
-    const log = new ReplayedLog();
-    for (const [i, entry] of entries.entries())
-      log.entriesRecord(EntryBatch.single({ term: 1, index: i + 1, ...entry }));
-    log.hardStateRecord({ term: 1, vote: 0n, commit });
-    const removals = force(log, { ...emptyConfState, voters: [1n, 2n], learners: [4n] }, 1n)!;
-    return [...confChangesIn([removals], Infinity).values()].map(({ nodeId }) => nodeId);
+  const removedAt = (count: number): unknown[] => {
+    const log = logOf(1, ...entries.slice(0, count));
+    const removals = force(log, { ...emptyConfState, voters: [1n, 2n], learners: [4n] }, 1n);
+    return [...confChangesIn(removals, Infinity).values()].map(({ nodeId }) => nodeId);
   };
   assert.deepEqual(removedAt(3), [2n, 3n, 4n]);
   assert.deepEqual(removedAt(2), [2n, 3n, 4n]);
   assert.deepEqual(removedAt(1), [2n, 4n]);
+});
+
+test("keeps the writes after an uncommitted removal of this member", () => {
+  const log = logOf(0, removal(1n), put);
+  const entries = force(log, { ...emptyConfState, voters: [1n, 2n] }, 1n);
+  assert.deepEqual(entries, log.batches);
+  const data = entries.map((batch) => Buffer.from(batch.dataOf(batch.firstIndex)));
+  assert.deepEqual(data.slice(0, 2), [Buffer.alloc(0), Buffer.from(put.data)]);
+  assert.deepEqual([[...confChangesIn(entries, Infinity).values()][0]?.nodeId, log.hardState?.commit], [2n, 3]);
+});
+
+test("the successor that the last removal names is not added afterwards", () => {
+  const log = logOf(1, removal(2n, formatContext(member(3n, true), { replaces: 2n })));
+  const entries = force(log, { ...emptyConfState, voters: [1n, 2n] }, 1n);
+  assert.equal([...confChangesIn(entries, Infinity).values()].at(-1)?.type, ConfChangeType.UpdateNode);
 });

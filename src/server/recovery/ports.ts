@@ -2,11 +2,12 @@
  * Everything through which a member without usable data reaches the outside, before it is assembled. system-ports.ts
  * implements these ports with the operating system, and the simulation implements them with models.
  */
+import type { GrpcClient } from "../../client/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import type { Logger } from "../../platform/base/index.js";
 import type { Config } from "../../platform/config/index.js";
 import type { resolveHost } from "../../platform/native/index.js";
-import type { Method, SnapshotMark } from "../../proto/index.js";
+import type { SnapshotMark } from "../../proto/index.js";
 import type { Member } from "../../state/membership/index.js";
 
 export interface JoinPorts {
@@ -26,10 +27,7 @@ export interface PeerEndpoint {
 }
 
 /** A connection to a peer's client API. */
-export interface ApiClient {
-  invoke<Request, Response>(method: Method<Request, Response>, request: NoInfer<Request>): Promise<Response>;
-  close(): void;
-}
+export type ApiClient = Pick<GrpcClient, "invoke" | "close">;
 
 /** The snapshot files from which a member repairs its database. */
 export interface SnapshotDownloads {

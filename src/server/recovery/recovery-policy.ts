@@ -2,11 +2,8 @@
 import type { Config } from "../../platform/config/index.js";
 import { StoreCorruptError } from "../../storage/backend/index.js";
 import { WalCorruptError } from "../../storage/wal/index.js";
-import { DataDirError, LogLossError } from "../disk/data-access.js";
+import { LogLossError } from "../disk/data-access.js";
 import { configuredPeers } from "./repair.js";
-
-/** The data is that of a former member of the expected cluster, as after that cluster has shrunk and grown again. */
-export class MemberRemovedError extends DataDirError {}
 
 /** `isQuarantined` is called only for an error that shows the data directory to be readable. */
 export function recoveryFrom(
@@ -14,8 +11,7 @@ export function recoveryFrom(
   config: Config,
   isQuarantined: () => boolean,
 ): "repair" | "rejoin" | "exit" {
-  const needsNewId =
-    error instanceof LogLossError || error instanceof WalCorruptError || error instanceof MemberRemovedError;
+  const needsNewId = error instanceof LogLossError || error instanceof WalCorruptError;
   const isRecoverable = needsNewId ? config.rejoinAfterLoss : error instanceof StoreCorruptError;
   if (!isRecoverable) return "exit";
   // In each of these cases, the member's data may exist nowhere else.

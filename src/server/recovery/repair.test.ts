@@ -12,10 +12,11 @@ import { NoNetwork, type PeerNetwork } from "../../peer/index.js";
 import { emptyConfState } from "../../proto/index.js";
 import { encodeUint64 } from "../../storage/backend/index.js";
 import { fileOf } from "../../storage/bolt/bolt-harness.test-support.js";
+import type { Wal } from "../../storage/wal/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
 import { encodeClaim, type Claim } from "../divergence/claim.js";
 import { reconcileWal, restoreFromPeer } from "./repair.js";
-import { FileDownloads } from "./system-ports.js";
+import { fileDownloads } from "./system-ports.js";
 
 /** Returns a WAL with a snapshot mark at 10, entries 11 to 20 of term 3, and a vote in term 4. */
 function log(): ReplayedLog {
@@ -34,8 +35,8 @@ const mark = (index: number, term: number) => ({ index, term, confState: emptyCo
 test("keeps the vote and the entries after the snapshot, which may have been acknowledged", () => {
   for (const index of [10, 15, 20]) {
     const member = log();
-    const restored = reconcileWal(member, mark(index, index === 10 ? 2 : 3));
-    assert.equal(restored.resetTo, null, `snapshot at ${index}`);
+    const resetTo = reconcileWal(member, mark(index, index === 10 ? 2 : 3));
+    assert.equal(resetTo, null, `snapshot at ${index}`);
     assert.deepEqual([member.mark.index, member.lastIndex], [index, 20]);
     assert.deepEqual(member.hardState, { term: 4, vote: 7n, commit: Math.max(12, index) });
   }
@@ -43,13 +44,13 @@ test("keeps the vote and the entries after the snapshot, which may have been ack
 
 test("resets a WAL that lacks the snapshot's last entry, and keeps the vote unless the term advances", () => {
   const lagging = log();
-  assert.deepEqual(reconcileWal(lagging, mark(30, 4)).resetTo, { term: 4, vote: 7n, commit: 30 });
+  assert.deepEqual(reconcileWal(lagging, mark(30, 4)), { term: 4, vote: 7n, commit: 30 });
   assert.deepEqual([lagging.mark.index, lagging.lastIndex], [30, 30]);
   const later = log();
-  assert.deepEqual(reconcileWal(later, mark(30, 6)).resetTo, { term: 6, vote: 0n, commit: 30 });
+  assert.deepEqual(reconcileWal(later, mark(30, 6)), { term: 6, vote: 0n, commit: 30 });
   // The local entry 15 has a different term, so it and all later entries were never committed.
   const diverged = log();
-  assert.deepEqual(reconcileWal(diverged, mark(15, 4)).resetTo, { term: 4, vote: 7n, commit: 15 });
+  assert.deepEqual(reconcileWal(diverged, mark(15, 4)), { term: 4, vote: 7n, commit: 15 });
   assert.equal(diverged.lastIndex, 15);
 });
 
@@ -63,6 +64,7 @@ const claimOf = (fields: Partial<Claim>): string =>
     runId: "run",
     directoryId: "b",
     identity: ["x"],
+    formerIdentity: [],
     segments: [],
     startIndex: 0,
     lastIndex: 50,
@@ -111,13 +113,17 @@ async function repair(
     logger: silentLogger,
     identity: { memberId: 1n, clusterId: 9n },
     snapDir,
-    history: checksHistory ? { identity: ["x"], segments: [] } : undefined,
+    history: checksHistory ? { identity: ["x"], formerIdentity: [], segments: [] } : undefined,
   };
   writeFileSync(join(snapDir, "mending.snap.db.tmp-4711"), "left by an interrupted attempt");
-  const outcome = await restoreFromPeer({ ...options, downloads: new FileDownloads(options) }, log()).then(
+  // A repair that fails must not touch the WAL. The simulation checks what a successful one writes.
+  let writes = 0;
+  const wal = { write: () => Promise.resolve(void writes++) } as unknown as Wal;
+  const outcome = await restoreFromPeer({ ...options, downloads: fileDownloads(options) }, log(), wal).then(
     () => "repaired",
     String,
   );
+  assert.equal(writes, outcome === "repaired" ? 1 : 0);
   return { outcome, fetchedFrom, files: readdirSync(snapDir) };
 }
 

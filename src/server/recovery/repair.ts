@@ -10,28 +10,19 @@ import { memberIdText, type Member } from "../../state/membership/index.js";
 import type { HardState, SnapshotMark } from "../../proto/index.js";
 import type { Wal } from "../../storage/wal/index.js";
 import { BootstrapError, initialMembers, type MemberIdentity, type ReplayedLog } from "../bootstrap/bootstrap.js";
-import { requestFromPeer, fetchClusterMembers } from "../bootstrap/peer-requests.js";
+import { requestFromPeer } from "../bootstrap/peer-views.js";
 import { decodeClaim } from "../divergence/claim.js";
 import { compareHistories, identitiesDiffer, type History } from "../divergence/history.js";
 import type { JoinPorts, SnapshotDownloads } from "./ports.js";
 
 const unconfirmedHistory =
-  "the peer cannot confirm that it has this member's history, see docs/disk.md#automatic-repair";
+  "the peer cannot confirm that it has this member's history, see docs/corruption.md#automatic-repair";
 
 interface RepairOptions extends Pick<JoinPorts, "config" | "logger" | "network"> {
   readonly identity: MemberIdentity;
   readonly downloads: SnapshotDownloads;
   /** This member's history. If omitted, that of the peers is not checked. */
   readonly history?: History | undefined;
-}
-
-/** What to record in the WAL for a snapshot fetched from a peer. */
-interface RestoredState {
-  readonly mark: SnapshotMark;
-  /**
-   * Null if the WAL contains the snapshot's last entry and can be kept. Otherwise the HardState to reset the WAL to.
-   */
-  readonly resetTo: HardState | null;
 }
 
 /** Returns the peers listed in --initial-cluster, or none for a single-member cluster. */
@@ -46,12 +37,12 @@ export function configuredPeers(config: Config): readonly Member[] {
 }
 
 /**
- * Downloads a peer's snapshot and updates `log` to continue after it. Returns null if the snapshot for
- * the WAL's current mark is already there. Throws BootstrapError if no peer provides a usable snapshot.
+ * Downloads a peer's snapshot, unless that of the WAL's current mark is already there, and makes `log` and `wal` continue
+ * after it. Throws BootstrapError if no peer provides a usable snapshot.
  */
-export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog): Promise<RestoredState | null> {
+export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog, wal: Wal): Promise<void> {
   const { identity, logger, downloads } = options;
-  if (downloads.has(log.mark.index)) return null;
+  if (downloads.has(log.mark.index)) return;
   const failures: string[] = [];
   for (const member of await snapshotSources(options)) {
     for (const url of member.clientURLs) {
@@ -62,7 +53,11 @@ export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog):
         if (problem !== null) throw new Error(problem);
         const mark = await downloads.fetch({ member, url }, (found) => checkSnapshotFits(log, found));
         logger.info("fetched a snapshot from a peer", { ...fields, "snapshot-index": mark.index });
-        return reconcileWal(log, mark);
+        const resetTo = reconcileWal(log, mark);
+        // Not awaited here, because a failure of the WAL is no reason to try another peer.
+        return wal.write((token) =>
+          resetTo === null ? wal.appendSnapshotMark(mark, token) : wal.appendInstall(mark, resetTo, token),
+        );
       } catch (error) {
         const { message } = error as Error;
         logger.warn("failed to fetch a snapshot from a peer", { ...fields, endpoint: url, error: message });
@@ -79,7 +74,12 @@ export async function restoreFromPeer(options: RepairOptions, log: ReplayedLog):
 
 async function snapshotSources(options: RepairOptions): Promise<readonly Member[]> {
   const { config, identity, network } = options;
-  const cluster = await fetchClusterMembers(network, configuredPeers(config));
+  const lists = configuredPeers(config).map(async (peer) => {
+    const list = await requestFromPeer(network, peer, { topic: "members" });
+    if (list === null || "error" in list || list.value.members.length === 0) throw new Error("no member list");
+    return list.value;
+  });
+  const cluster = await Promise.any(lists).catch(() => null);
   if (cluster === null) return [];
   if (cluster.clusterId !== identity.clusterId)
     throw new BootstrapError("the database is corrupt, and --initial-cluster lists members of another cluster");
@@ -105,7 +105,7 @@ async function problemWithSource({ network, history }: RepairOptions, member: Me
   const relation = compareHistories(history, claim);
   if (relation === "different" || relation === "unrelated")
     throw new BootstrapError(
-      "the database is corrupt, and a peer belongs to another history. Nothing was changed; see docs/divergence.md",
+      "the database is corrupt, and a peer belongs to another history. Nothing was changed; see docs/corruption.md",
     );
   // Where identities differ, only the peer could tell whether its log continues this member's.
   return relation === "same" && !identitiesDiffer(history, claim) ? null : unconfirmedHistory;
@@ -125,29 +125,18 @@ function checkSnapshotFits(log: ReplayedLog, { index, term }: Pick<SnapshotMark,
 
 /**
  * Updates `log` to continue from the snapshot at `mark`. Entries after the mark are kept, because they may have been
- * acknowledged. If the WAL has a different entry at the mark, or none, its later entries were never committed and it is
- * reset.
+ * acknowledged. If the WAL has a different entry at the mark, or none, its later entries were never committed. Returns
+ * the hard state to which the WAL must then be reset, and otherwise null.
  */
-export function reconcileWal(log: ReplayedLog, mark: SnapshotMark): RestoredState {
+export function reconcileWal(log: ReplayedLog, mark: SnapshotMark): HardState | null {
   const { term, vote, commit } = log.hardState ?? { term: 0, vote: 0n, commit: 0 };
   const hasMarkEntry = mark.index === log.mark.index || log.termOf(mark.index) === mark.term;
-  const isNewTerm = mark.term > term;
   const state = {
-    term: isNewTerm ? mark.term : term,
-    vote: isNewTerm ? 0n : vote,
-    commit: Math.max(commit, mark.index),
+    ...(mark.term > term ? { term: mark.term, vote: 0n } : { term, vote }),
+    commit: hasMarkEntry ? Math.max(commit, mark.index) : mark.index,
   };
-  if (!hasMarkEntry) {
-    log.truncateAfter(0);
-    state.commit = mark.index;
-  }
+  if (!hasMarkEntry) log.truncateAfter(0);
   log.snapshotMark(mark);
   log.hardStateRecord(state);
-  return { mark, resetTo: hasMarkEntry ? null : state };
-}
-
-/** Appends the result of `restoreFromPeer` to the WAL. It must be durable before the corrupt database is removed. */
-export function recordPeerSnapshot(wal: Wal, { mark, resetTo }: RestoredState): void {
-  if (resetTo === null) wal.appendSnapshotMark(mark, 0);
-  else wal.appendInstall(mark, resetTo, 0);
+  return hasMarkEntry ? null : state;
 }

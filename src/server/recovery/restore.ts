@@ -4,9 +4,8 @@
  */
 import { renameSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { compareBytes, silentLogger, syncPath, type EtcdUrl } from "../../platform/base/index.js";
+import { compareBytes, silentLogger, syncPath } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
-import { parseUrls } from "../../platform/config/index.js";
 import { formatConfState, formatMember, memberIdText, type Member } from "../../state/membership/index.js";
 import { decodeTenantSettings, emptyConfState, encodeTenantSettings, type ConfState } from "../../proto/index.js";
 import {
@@ -18,15 +17,15 @@ import {
   summarizeEnvironment,
   tenantsKey,
   type NewEnvironment,
-  type SmallBucket,
 } from "../../storage/backend/index.js";
-import { bumpedRevisionMax, copyFile, valueOf, type CopiedFile } from "../../storage/snap/index.js";
+import { bumpedRevisionMax, copyFile, type CopiedFile } from "../../storage/snap/index.js";
 import {
   checkAdvertised,
-  firstEntries,
+  parseFlagUrls,
+  ReplayedLog,
   planFoundingMember,
   initialMembers,
-  type MemberIdentity,
+  type NewMember,
 } from "../bootstrap/bootstrap.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 import { makeDirDurably } from "../disk/directories.js";
@@ -36,14 +35,8 @@ import { StartupResolver } from "../bootstrap/peer-url-match.js";
 import { estimatedBytes, requireSpace } from "../disk/staging-space.js";
 import { HistoryFile } from "../divergence/history-file.js";
 
-/** An open bbolt file, which is copied. */
-interface OpenSnapshotFile {
-  readonly file: BoltFile;
-  readonly fileBytes: number;
-}
-
-/** The data of a new cluster. An LMDB file must be closed and on the member's volume, and is moved instead of copied. */
-type RestoredData = OpenSnapshotFile | NewEnvironment;
+/** The data of a new cluster: an open bbolt file to copy, or a closed LMDB file on the member's volume to move. */
+type RestoredData = { readonly file: BoltFile; readonly fileBytes: number } | NewEnvironment;
 
 /**
  * Provides the data, and the token of the cluster to create from it. A file stays open until `use` resolves. The source
@@ -64,45 +57,40 @@ interface RestoreOptions extends DataDirs, CopyOptions {
 interface CopyOptions {
   /** Added to the revision, so that clients never see it decrease. Everything before counts as compacted. */
   readonly bumpRevision: number;
+  /** Like `bumpRevision`, but sets the revision. It must be higher than the snapshot's. */
+  readonly bumpToRevision?: number | undefined;
   /** Receives the number of bytes copied so far. */
   readonly onProgress?: (bytes: number) => void;
   /** Called between chunks; a promise that it returns is awaited. */
   readonly turn?: (() => Promise<void> | undefined) | undefined;
 }
 
-/** The members of the new cluster, and this member's identity in it. */
-interface NewCluster {
-  readonly identity: MemberIdentity;
-  readonly members: readonly Member[];
-}
-
 /** Term of a new cluster's first entries. */
 const firstTerm = 1;
 
 /**
- * Restores a member. Validates the options before it opens the snapshot. Throws RestoreError, BootstrapError or an I/O
- * error.
+ * Restores a member, and returns its cluster's ID. Validates the options before it opens the snapshot. Throws
+ * RestoreError, BootstrapError or an I/O error.
  */
-export async function restoreMember(snapshot: SnapshotSource, options: RestoreOptions): Promise<void> {
-  const clusterOf = (initialClusterToken: string): ReturnType<typeof initialMembers> =>
-    initialMembers({ ...options, initialClusterToken });
-  await checkAdvertised(
-    { initialAdvertisePeerUrls: advertisedOf(options) },
-    clusterOf("").self,
-    new StartupResolver(silentLogger),
-  );
+export async function restoreMember(snapshot: SnapshotSource, options: RestoreOptions): Promise<bigint> {
+  const clusterOf = (initialClusterToken: string) => initialMembers({ ...options, initialClusterToken });
+  const initialAdvertisePeerUrls = parseFlagUrls(options.advertisedUrls);
+  await checkAdvertised({ initialAdvertisePeerUrls }, clusterOf("").self, new StartupResolver(silentLogger));
+  let clusterId = 0n;
   await createDataDir(options, (staging) => {
     // The source may write files of its own before the snapshot's size is known.
     requireSpace(staging, 0);
     return snapshot(join(staging.dataDir, "snapshot"), async ({ token, ...data }) => {
       requireSpace(staging, "file" in data ? estimatedBytes(data.file, staging) : 0);
       const { members, self } = clusterOf(token);
-      const cluster = { identity: planFoundingMember(members, self), members };
+      const member = planFoundingMember(members, self);
+      clusterId = member.clusterId;
       // This file needs no staging, because it is ignored without its WAL.
       const { historyFile } = memberPaths(options.dataDir, options.walDir);
-      await makeMember(staging, (held) => writeNewCluster(held, data, cluster, { ...options, historyFile }));
+      await makeMember(staging, (held) => writeNewCluster(held, data, member, { ...options, historyFile }));
     });
   });
+  return clusterId;
 }
 
 /**
@@ -112,24 +100,22 @@ export async function restoreMember(snapshot: SnapshotSource, options: RestoreOp
 export async function writeNewCluster(
   held: HeldDataDir,
   data: RestoredData,
-  cluster: NewCluster,
+  member: Omit<NewMember, "joined">,
   options: CopyOptions & { readonly historyFile?: string },
 ): Promise<number> {
-  const revision = await writeDatabase(data, held, cluster.members, options);
-  const walMetadata = await writeLog(held, cluster);
-  if (options.historyFile === undefined || cluster.members.length === 1) return revision;
+  const revision = await writeDatabase(data, held, member.founders, options);
+  const { batches, hardState, lastIndex } = ReplayedLog.initial(member.founders);
+  // The mark keeps the first entries from being mistaken for the full history of the state.
+  const mark = { index: lastIndex, term: firstTerm, confState: confStateOf(member.founders) };
+  const walMetadata = await createMemberWal(held, member, [
+    (wal, token) => wal.append({ batches, hardState, token }),
+    (wal, token) => wal.appendSnapshotMark(mark, token),
+  ]);
+  if (options.historyFile === undefined || member.founders.length === 1) return revision;
   const history = new HistoryFile({ path: options.historyFile, walMetadata, logger: silentLogger });
   history.restoredRevision = revision;
   await history.save();
   return revision;
-}
-
-function advertisedOf({ advertisedUrls }: RestoreOptions): readonly EtcdUrl[] {
-  try {
-    return parseUrls(advertisedUrls);
-  } catch (error) {
-    throw new RestoreError((error as Error).message, { cause: error });
-  }
 }
 
 const confStateOf = (members: readonly Member[]): ConfState => ({
@@ -137,53 +123,34 @@ const confStateOf = (members: readonly Member[]): ConfState => ({
   voters: members.map(({ id }) => id).toSorted((a, b) => (a < b ? -1 : 1)),
 });
 
-/** A database without members, and its tenant settings. */
-interface StagedDatabase extends CopiedFile {
-  readonly tenants: Uint8Array | undefined;
-}
-
-const memberBuckets: readonly SmallBucket[] = [Bucket.Members, Bucket.MembersRemoved];
-
-async function copyDatabase(
-  { file, fileBytes }: OpenSnapshotFile,
-  dbPath: string,
-  { onProgress, turn: maybeYield }: CopyOptions,
-): Promise<StagedDatabase> {
-  const tenants = valueOf(file, Bucket.Cluster, tenantsKey);
-  const filter = (bucket: SmallBucket): boolean => !memberBuckets.includes(bucket);
-  const copied = await copyFile({
-    from: file,
-    dbPath,
-    quotaBytes: quotaFor(fileBytes),
-    filter,
-    onProgress,
-    maybeYield,
-  });
-  return { ...copied, tenants };
-}
-
-function moveDatabase(from: NewEnvironment, dbPath: string): StagedDatabase {
-  const records = summarizeEnvironment(from);
+/** Copies or moves the data to `dbPath`, and opens it there. */
+async function stageDatabase(data: RestoredData, dbPath: string, options: CopyOptions): Promise<CopiedFile> {
+  const { onProgress, turn: maybeYield } = options;
+  if ("file" in data)
+    return copyFile({ from: data.file, dbPath, quotaBytes: quotaFor(data.fileBytes), onProgress, maybeYield });
+  const records = summarizeEnvironment(data);
   makeDirDurably(dirname(dbPath));
-  renameSync(from.dbPath, dbPath);
+  renameSync(data.dbPath, dbPath);
   syncPath(dirname(dbPath));
-  const into = EnvironmentWriter.reopen({ ...from, dbPath }, records);
-  for (const bucket of memberBuckets) for (const { key } of into.entries(bucket)) into.delete(bucket, key);
-  const tenants = into.entries(Bucket.Cluster).find(({ key }) => compareBytes(key, tenantsKey) === 0)?.value;
-  return { into, lastMain: records.lastMain, tenants };
+  return { into: EnvironmentWriter.reopen({ ...data, dbPath }, records), lastMain: records.lastMain };
 }
 
-/** Returns the revision of the last record. */
+/** Returns the revision of the last record. It ignores `bumpToRevision`, which is the same for different snapshots. */
 async function writeDatabase(
   data: RestoredData,
   { paths: { dbPath } }: HeldDataDir,
   members: readonly Member[],
   options: CopyOptions,
 ): Promise<number> {
-  const { bumpRevision } = options;
-  const staged = "file" in data ? await copyDatabase(data, dbPath, options) : moveDatabase(data, dbPath);
-  const { into, tenants } = staged;
+  const { bumpRevision, bumpToRevision } = options;
+  const staged = await stageDatabase(data, dbPath, options);
+  const { into } = staged;
   try {
+    // Only flushed entries can be listed.
+    await into.flush();
+    for (const bucket of [Bucket.Members, Bucket.MembersRemoved])
+      for (const { key } of into.entries(bucket)) into.delete(bucket, key);
+    const tenants = into.entries(Bucket.Cluster).find(({ key }) => compareBytes(key, tenantsKey) === 0)?.value;
     into.put(Bucket.Meta, metaKey.confState, formatConfState(confStateOf(members)), false);
     into.put(Bucket.Meta, metaKey.consistentIndex, encodeUint64(members.length), false);
     into.put(Bucket.Meta, metaKey.term, encodeUint64(firstTerm), false);
@@ -191,6 +158,7 @@ async function writeDatabase(
       into.put(Bucket.Members, Buffer.from(memberIdText(member.id)), Buffer.from(formatMember(member)), false);
     if (tenants !== undefined) into.put(Bucket.Cluster, tenantsKey, tenantsOf(tenants, members), false);
     if (bumpRevision > 0) bump(staged, bumpRevision);
+    if (bumpToRevision !== undefined) bump(staged, distanceTo(bumpToRevision, staged));
     await into.flush();
     return staged.lastMain + bumpRevision;
   } finally {
@@ -204,6 +172,14 @@ function tenantsOf(stored: Uint8Array, members: readonly Member[]): Uint8Array {
   return encodeTenantSettings({ settings, members: members.map(({ id }) => id), changedIndex: members.length });
 }
 
+function distanceTo(revision: number, { lastMain }: CopiedFile): number {
+  if (revision > lastMain) return revision - lastMain;
+  throw new RestoreError(
+    `the time in --bump-revision stands for revision ${revision}, but the data has already reached ${lastMain}. Check ` +
+      "the clock. If it is right, give a number instead, higher than any earlier restore has added. Nothing was restored",
+  );
+}
+
 /** Bumps the revision as etcd does: writes an empty record at the new revision and schedules a compaction up to it. */
 function bump({ into, lastMain }: CopiedFile, by: number): void {
   if (lastMain + by > bumpedRevisionMax) {
@@ -215,18 +191,4 @@ function bump({ into, lastMain }: CopiedFile, by: number): void {
   const bumped = revisionKey(lastMain + by, 0);
   into.put(Bucket.Key, bumped, new Uint8Array(), true);
   into.put(Bucket.Meta, metaKey.scheduledCompactRevision, bumped, false);
-}
-
-/**
- * Writes a WAL with one conf change per member, followed by a snapshot mark. The mark prevents these entries from being
- * mistaken for the full history of the state. Returns the WAL's metadata.
- */
-function writeLog(held: HeldDataDir, { identity, members }: NewCluster): Promise<Uint8Array> {
-  const index = members.length;
-  const hardState = { term: firstTerm, vote: 0n, commit: index };
-  const mark = { index, term: firstTerm, confState: confStateOf(members) };
-  return createMemberWal(held, identity, [
-    (wal, token) => wal.append({ batches: [firstEntries(members)], hardState, token }),
-    (wal, token) => wal.appendSnapshotMark(mark, token),
-  ]);
 }

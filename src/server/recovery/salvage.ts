@@ -10,9 +10,8 @@ import { createReadStream, existsSync, statSync } from "node:fs";
 import { mkdtemp, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { syncPath, type EntryBatch } from "../../platform/base/index.js";
-import { Bucket, checkEnvironment, metaKey, revisionKey } from "../../storage/backend/index.js";
-import { BoltFile } from "../../storage/bolt/index.js";
-import { copyFile, type SnapshotState } from "../../storage/snap/index.js";
+import { checkEnvironment } from "../../storage/backend/index.js";
+import type { SnapshotState } from "../../storage/snap/index.js";
 import { BackupStateBuilder } from "../backup/apply-log.js";
 import type { HeldDataDir } from "../disk/data-dir.js";
 import { quotaFor, RestoreError } from "../disk/new-data-dir.js";
@@ -40,12 +39,6 @@ interface Salvaged {
   readonly losses: readonly Loss[];
 }
 
-/** A bbolt file in the scratch directory. */
-interface StateFile {
-  readonly statePath: string;
-  readonly revision: number;
-}
-
 /** Writes the new file `path`. Throws RestoreError, or the error of a corrupt file or of an entry that fails. */
 export async function salvageSnapshot(options: SalvageOptions, path: string): Promise<Salvaged> {
   if (existsSync(path)) throw new RestoreError(`${path} already exists`);
@@ -54,18 +47,19 @@ export async function salvageSnapshot(options: SalvageOptions, path: string): Pr
     const storedPath = join(scratchDir, "stored.db");
     const { stored, losses } = await exportDatabase(options, storedPath);
     const { batches, lastIndex } = await entriesAfter(stored, options);
-    const state =
-      batches.length > 0
-        ? await applyTo(storedPath, batches, scratchDir)
-        : { statePath: storedPath, revision: stored.revision };
+    const builder = new BackupStateBuilder(scratchDir);
+    await builder.load(createReadStream(storedPath));
+    await rm(storedPath);
+    for (const batch of batches) await builder.apply(batch, Number.MAX_SAFE_INTEGER, 0);
+    const revision = await builder.revision();
     // Not before the entries are applied: a transaction that reads an old revision would fail, and lose its writes.
-    if (options.skipsCorrupt) await markCompacted(state);
+    const statePath = await (options.skipsCorrupt ? builder.finishCompacted(revision) : builder.finish());
     const finished = join(scratchDir, "finished.db");
-    await writeFile(finished, withDigest(state.statePath), { mode: 0o600 });
+    await writeFile(finished, withDigest(statePath), { mode: 0o600 });
     syncPath(finished);
     await rename(finished, path);
     syncPath(dirname(path));
-    return { revision: state.revision, lastIndex, losses };
+    return { revision, lastIndex, losses };
   } finally {
     await rm(scratchDir, { recursive: true, force: true });
   }
@@ -101,37 +95,8 @@ async function entriesAfter(
       throw new RestoreError(`the WAL ends with entry ${lastIndex}: use a member on which entry ${failedIndex} failed`);
     if (index >= failedIndex)
       throw new RestoreError(`this member has applied entry ${failedIndex}: its database ends with entry ${index}`);
-    log.truncateAfter(failedIndex - 1);
   }
-  const batches = log.batches
-    .filter((batch) => batch.lastIndex > index)
-    .map((batch) => batch.slice(Math.max(batch.firstIndex, index + 1), batch.lastIndex));
-  return { batches, lastIndex };
-}
-
-/** Rewrites the file with a compaction at its revision, so that no client can read the incomplete history. */
-async function markCompacted({ statePath, revision }: StateFile): Promise<void> {
-  const dbPath = `${statePath}.compacted`;
-  const from = BoltFile.open(statePath);
-  try {
-    const { into } = await copyFile({ from, dbPath, quotaBytes: quotaFor(statSync(statePath).size) });
-    into.put(Bucket.Meta, metaKey.scheduledCompactRevision, revisionKey(revision, 0), false);
-    await into.flush().finally(() => into.close());
-  } finally {
-    from.close();
-  }
-  await rm(statePath);
-  await writeBoltFile(dbPath, statePath, () => {});
-  await rm(dbPath);
-}
-
-/** Applies entries to the state in a bbolt file, and returns the bbolt file with the result. */
-async function applyTo(statePath: string, batches: readonly EntryBatch[], scratchDir: string): Promise<StateFile> {
-  const builder = new BackupStateBuilder(scratchDir);
-  await builder.load(withDigest(statePath));
-  await rm(statePath);
-  for (const batch of batches) await builder.apply(batch, Number.MAX_SAFE_INTEGER, 0);
-  return { revision: await builder.revision(), statePath: await builder.finish() };
+  return { batches: log.between(index + 1, (failedIndex ?? Infinity) - 1), lastIndex };
 }
 
 /** Yields the contents of a snapshot file: the bbolt file, followed by its SHA-256. */

@@ -26,11 +26,8 @@ const idleTimeoutMs = 30_000;
  */
 const downloadPrefix = "mending.snap.db.tmp-";
 
-export function systemJoinPorts({
-  config,
-  logger,
-  network,
-}: Pick<JoinPorts, "config" | "logger" | "network">): JoinPorts {
+export function systemJoinPorts(given: Pick<JoinPorts, "config" | "logger" | "network">): JoinPorts {
+  const { config, logger, network } = given;
   const connect: JoinPorts["connect"] = ({ url }) => new GrpcClient(url, changeTimeoutMs, memberClientOptions(config));
   return { config, logger, network, nowMs: systemClock.nowMs, sleep, resolveHost, connect };
 }
@@ -41,39 +38,35 @@ interface FileDownloadsOptions extends Pick<JoinPorts, "config" | "network"> {
   readonly snapDir: string;
 }
 
-export class FileDownloads implements SnapshotDownloads {
-  readonly #options: FileDownloadsOptions;
+export const fileDownloads = (options: FileDownloadsOptions): SnapshotDownloads => ({
+  has: (index) => existsSync(snapshotPath(options.snapDir, index)),
+  fetch: (source, check) => download(options, source, check),
+});
 
-  constructor(options: FileDownloadsOptions) {
-    this.#options = options;
-  }
-
-  has(index: number): boolean {
-    return existsSync(snapshotPath(this.#options.snapDir, index));
-  }
-
-  /** Uses the peer port, where members trust each other. A member that runs etcd serves snapshots only to clients. */
-  async fetch({ member, url }: PeerEndpoint, check: (mark: SnapshotMark) => void): Promise<SnapshotMark> {
-    const { config, identity, jobs, network, snapDir } = this.#options;
-    await makeSnapDir(snapDir);
-    // Each download that an interrupted attempt has left can be as large as the store.
-    for (const name of await readdir(snapDir)) if (name.startsWith(downloadPrefix)) await rm(join(snapDir, name));
-    const temporary = join(snapDir, `${downloadPrefix}0`);
-    const client = new GrpcClient(url, idleTimeoutMs, memberClientOptions(config));
-    try {
-      const store = await network.fetchStore(member, identity.memberId);
-      if (store === null) await copyDatabase(client, temporary);
-      else await writeFlushed(temporary, store);
-      const { index, term, confState } = readSnapshotPosition(temporary);
-      const mark = { index, term, confState: parseConfState(confState) };
-      check(mark);
-      await jobs.checkSnapshot(temporary, { index, term });
-      await rename(temporary, snapshotPath(snapDir, index));
-      await syncPathAsync(snapDir);
-      return mark;
-    } finally {
-      client.close();
-      await rm(temporary, { force: true });
-    }
+/** Uses the peer port, where members trust each other. A member that runs etcd serves snapshots only to clients. */
+async function download(
+  { config, identity, jobs, network, snapDir }: FileDownloadsOptions,
+  { member, url }: PeerEndpoint,
+  check: (mark: SnapshotMark) => void,
+): Promise<SnapshotMark> {
+  await makeSnapDir(snapDir);
+  // Each download that an interrupted attempt has left can be as large as the store.
+  for (const name of await readdir(snapDir)) if (name.startsWith(downloadPrefix)) await rm(join(snapDir, name));
+  const temporary = join(snapDir, `${downloadPrefix}0`);
+  const client = new GrpcClient(url, idleTimeoutMs, memberClientOptions(config));
+  try {
+    const store = await network.fetchStore(member, identity.memberId);
+    if (store === null) await copyDatabase(client, temporary);
+    else await writeFlushed(temporary, store);
+    const { index, term, confState } = readSnapshotPosition(temporary);
+    const mark = { index, term, confState: parseConfState(confState) };
+    check(mark);
+    await jobs.checkSnapshot(temporary, { index, term });
+    await rename(temporary, snapshotPath(snapDir, index));
+    await syncPathAsync(snapDir);
+    return mark;
+  } finally {
+    client.close();
+    await rm(temporary, { force: true });
   }
 }

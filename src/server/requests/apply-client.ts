@@ -9,7 +9,7 @@ import type { Logger, ProfileRequest } from "../../platform/base/index.js";
 import { ErrCompacted, ErrFutureRevision, type EtcdError } from "../../proto/errors/index.js";
 import type { PeerHash } from "../../peer/index.js";
 import { StoreCorruptError, type CopyPace, type ReusableSpace } from "../../storage/backend/index.js";
-import { RevisionStatus, type KeyRange, type KeyValueHash } from "../../storage/mvcc/index.js";
+import { RevisionStatus, type DeleteSizes, type KeyRange, type KeyValueHash } from "../../storage/mvcc/index.js";
 import type { MemberHashes } from "../cluster/member-hashes.js";
 import type { CancelTimer, MemberClock } from "../member/clock.js";
 import type { ApplyWorker } from "./apply-worker.js";
@@ -28,7 +28,7 @@ export type ApplyEvent = Exclude<
       | "sizes"
       | "growth"
       | "reusable"
-      | "tombstones"
+      | "deleteSizes"
       | "samples"
       | "rootHash"
       | "flushed"
@@ -71,8 +71,8 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
   readonly #pendingSamples: ((samples: readonly StateSample[]) => void)[] = [];
   readonly #flushes = new Map<number, () => void>();
   readonly #pendingHashes = new Map<number, (hashes: HashesMessage) => void>();
-  readonly #pendingTombstones = new Map<number, (bytes: number) => void>();
-  #tombstonesId = 0;
+  readonly #pendingDeleteSizes = new Map<number, (sizes: DeleteSizes) => void>();
+  #deleteSizesId = 0;
   #metricsId = 0;
   #metricsText = "";
   #profileId = 0;
@@ -207,12 +207,12 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
     });
   }
 
-  /** See `MvccStore.tombstoneBytes`. */
-  tombstoneBytes(ranges: readonly KeyRange[]): Promise<number> {
-    const id = ++this.#tombstonesId;
+  /** See `MvccStore.measureDelete`. */
+  measureDelete(ranges: readonly KeyRange[]): Promise<DeleteSizes> {
+    const id = ++this.#deleteSizesId;
     return new Promise((resolve) => {
-      this.#pendingTombstones.set(id, resolve);
-      this.#worker.postMessage({ type: "tombstones", id, ranges });
+      this.#pendingDeleteSizes.set(id, resolve);
+      this.#worker.postMessage({ type: "deleteSizes", id, ranges });
     });
   }
 
@@ -280,9 +280,9 @@ export class ApplyClient extends ApplyChannel implements MemberHashes {
       case "reusable":
         this.#pendingReusable.shift()?.(message.space);
         return;
-      case "tombstones":
-        this.#pendingTombstones.get(message.id)?.(message.bytes);
-        this.#pendingTombstones.delete(message.id);
+      case "deleteSizes":
+        this.#pendingDeleteSizes.get(message.id)?.(message.sizes);
+        this.#pendingDeleteSizes.delete(message.id);
         return;
       case "rootHash":
         this.#pendingRootHashes.shift()?.(message.hash);

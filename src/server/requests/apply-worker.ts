@@ -77,6 +77,7 @@ export function applySettings(config: Config) {
     quotaBackendBytes: config.quotaBackendBytes,
     backendBatchLimit: config.backendBatchLimit,
     containGrowth: config.containGrowth,
+    metricsKeyNames: config.metricsKeyNames,
     backendBatchIntervalMs: config.backendBatchInterval,
     maxLearners: config.maxLearners,
     leaseTtlMin: minimumTtl(config),

@@ -108,9 +108,13 @@ export class Proposals {
     this.#isLeaderDisconnected = true;
   }
 
-  /** Called when a message from the leader has arrived, or a new leader is known. */
+  /** Called when a message from the leader has arrived. */
   leaderHeard(): void {
-    if (!this.#isLeaderDisconnected) return;
+    if (this.#isLeaderDisconnected) this.leaderChanged();
+  }
+
+  /** Called when a new leader is known. */
+  leaderChanged(): void {
     this.#isLeaderDisconnected = false;
     this.proposeHeld();
   }

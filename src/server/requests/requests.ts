@@ -35,8 +35,8 @@ import type { RequestIdGenerator } from "./request-id.js";
 import type { Waiters } from "./waiters.js";
 
 /**
- * Maximum number of committed but unapplied entries before requests are rejected (etcd's
- * maxGapBetweenApplyAndCommitIndex).
+ * Number of committed but unapplied entries above which requests may be rejected (etcd's
+ * maxGapBetweenApplyAndCommitIndex). See `Requests.#isTooFarBehind`.
  */
 const applyGapMax = 5000;
 /**
@@ -95,6 +95,8 @@ export class Requests {
   readonly #revokeGapMax: number;
   /** Whether a queued request depends on this leader's lease clock. */
   #hasLeaseDecision = false;
+  /** A commit index that was far ahead of the applied index, and when that was seen. */
+  #backlog = { index: 0, sinceMs: 0 };
   #wasBlocked = false;
   #wasSaturated = false;
 
@@ -129,12 +131,22 @@ export class Requests {
     callId: number,
     caller: number,
   ): EtcdError | null {
-    const { raft, apply } = this.#options;
     const gapMax = field === RequestField.LeaseRevoke ? this.#revokeGapMax : applyGapMax;
-    if (this.proposals.isOverfull || raft.commitIndex > apply.progress.appliedIndex + gapMax)
-      return new ErrTooManyRequests();
+    if (this.proposals.isOverfull || this.#isTooFarBehind(gapMax)) return new ErrTooManyRequests();
     if (caller === invalidTokenCaller) return new ErrInvalidAuthToken();
     return this.#builder.addRequest(field, bytes, start, end, callId, caller) ? null : new ErrRequestTooLarge();
+  }
+
+  /**
+   * Returns whether a new request would time out before it is applied. The number of unapplied entries does not show
+   * that by itself: a busy follower can receive more than `gapMax` at once, and apply them within milliseconds.
+   */
+  #isTooFarBehind(gapMax: number): boolean {
+    const { raft, apply, nowMs, config } = this.#options;
+    const { appliedIndex } = apply.progress;
+    if (raft.commitIndex <= appliedIndex + gapMax) return false;
+    if (appliedIndex >= this.#backlog.index) this.#backlog = { index: raft.commitIndex, sinceMs: nowMs() };
+    return nowMs() - this.#backlog.sinceMs > requestTimeoutMs(config);
   }
 
   /** Queues an internal request, for which no call waits. The limit on unapplied entries does not apply. */

@@ -45,8 +45,8 @@ import {
   applyGrant,
   hasRange,
   isAmbiguous,
-  needsRevoke,
   planNextToEtcd,
+  planOf,
   unorderedKeysOf,
   withPermissions,
   type GrantPlan,
@@ -155,6 +155,8 @@ export class AuthStore {
   #revision: number;
   /** Cache of merged permissions by user name, filled on demand. "" stands for callers without credentials. */
   readonly #rights = new Map<string, Rights>();
+  /** Changes whenever the result of a permission check may have changed. Unlike the revision, it is not stored. */
+  generation = 0;
   #extensions: RoleExtensions = { included: new Map(), anonymous: [] };
   observer: AuthObserver | undefined = undefined;
 
@@ -169,12 +171,12 @@ export class AuthStore {
     this.#revision = revision === undefined ? firstRevision : Number(Buffer.from(revision).readBigUInt64BE());
   }
 
-  /** Returns the users that `later` no longer has, or has with another password. */
+  /**
+   * Returns the users whose tokens may have been invalidated between this state and `later`. After any change, that is
+   * all of them: if authentication was disabled and enabled again, only the revision shows it.
+   */
   usersInvalidatedIn(later: AuthStore): string[] {
-    return [...this.#users].flatMap(([name, { password }]) => {
-      const user = later.#users.get(name);
-      return user !== undefined && Buffer.compare(user.password, password) === 0 ? [] : name;
-    });
+    return later.#revision === this.#revision ? [] : [...this.#users.keys()];
   }
 
   /** Replaces this store's state with that of `other`, which was loaded from a snapshot. */
@@ -242,6 +244,7 @@ export class AuthStore {
   set extensions(extensions: RoleExtensions) {
     this.#extensions = extensions;
     this.#rights.clear();
+    this.generation++;
     this.observer?.rightsChanged(extensionsChange(extensions));
   }
 
@@ -354,10 +357,10 @@ export class AuthStore {
     return this.#commit([...revocations, { name, role: null }], "deleted a role", { "role-name": name });
   }
 
-  /** Returns whether the grant must be proposed after a revoke of its range; see grants.ts. */
-  needsRevoke({ name, perm }: AuthRoleGrantPermissionRequest): boolean {
+  /** Returns how to propose the grant; see grants.ts. */
+  planOf({ name, perm }: AuthRoleGrantPermissionRequest): GrantPlan {
     const role = this.#roles.get(name);
-    return role !== undefined && perm !== undefined && isGrantable(perm) && needsRevoke(role, perm);
+    return role !== undefined && perm !== undefined && isGrantable(perm) ? planOf(role, perm) : "alone";
   }
 
   /** Returns how to propose the grant if the cluster has etcd members. */
@@ -365,10 +368,10 @@ export class AuthStore {
     return perm !== undefined && isGrantable(perm) ? planNextToEtcd(this.#roles.get(name), perm) : "alone";
   }
 
-  /** Returns whether applying the grant now can leave members with different access. */
-  isAmbiguous({ name, perm }: AuthRoleGrantPermissionRequest): boolean {
+  /** Returns whether applying the grant now can leave its range with more access, here or on other members. */
+  mayKeepAccess({ name, perm }: AuthRoleGrantPermissionRequest): boolean {
     const role = this.#roles.get(name);
-    return role !== undefined && perm !== undefined && isAmbiguous(role, perm);
+    return role !== undefined && perm !== undefined && (isAmbiguous(role, perm) || planOf(role, perm) === "never");
   }
 
   grantPermission({ name, perm }: AuthRoleGrantPermissionRequest): EtcdErrorClass | null {
@@ -402,6 +405,7 @@ export class AuthStore {
   /** Increments the auth revision after a change to this store, or to other state that permissions depend on. */
   rightsChanged(): void {
     this.#rights.clear();
+    this.generation++;
     this.#revision++;
     this.#backend.put(Bucket.Auth, revisionKey, this.#revisionBytes);
     this.observer?.rightsChanged({ kind: "revision", revision: this.#revision });
@@ -454,6 +458,7 @@ export class AuthStore {
 
   #setEnabled(isEnabled: boolean): void {
     this.#isEnabled = isEnabled;
+    this.generation++;
     this.#backend.put(Bucket.Auth, enabledKey, Uint8Array.of(Number(isEnabled)));
     this.observer?.reset();
   }

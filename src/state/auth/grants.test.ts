@@ -113,7 +113,7 @@ test("a peer that reorders large roles keeps the same access, also after they sh
       const auth = new AuthStore(backend, { ...silentLogger, error: (message) => assert.fail(message) });
       const perm = entry(`${types[prng.below(3)]} ${ranges[prng.below(ranges.length)]}`);
       const isRevoke = prng.below(3) === 0;
-      if (isRevoke || auth.needsRevoke({ name: "app", perm })) {
+      if (isRevoke || auth.planOf({ name: "app", perm }) === "afterRevoke") {
         auth.revokePermission({ role: "app", ...perm });
         peer = peer.filter((each) => !hasRange(each, perm.key, perm.rangeEnd));
       }
@@ -137,7 +137,23 @@ test("next to etcd, a grant is not ambiguous even if concurrent ones enlarge the
     ["afterRevoke", "afterRevoke", "alone", "never"],
   );
   for (let i = 0; i < 11; i++) auth.grantPermission(request(`rw z${i}`));
-  assert.equal(auth.isAmbiguous(request("r m o")), true);
+  assert.equal(auth.mayKeepAccess(request("r m o")), true);
   auth.revokePermission({ role: "app", ...entry("r m o") });
-  assert.equal(auth.isAmbiguous(request("r m o")), false);
+  assert.equal(auth.mayKeepAccess(request("r m o")), false);
+});
+
+test("a grant that would leave other access to its range is not proposed, and is repeated after a race", () => {
+  const auth = new AuthStore(new MemoryBackend(), silentLogger);
+  const request = (text: string) => ({ name: "app", perm: entry(text) });
+  auth.addRole("app");
+  for (const text of ["r m", "rw m n", "r m o"]) auth.grantPermission(request(text));
+  const grants = ["r m n", "w m o", "rw m o", "r m o", "w m", "r m p"].map(request);
+  assert.deepEqual(
+    grants.map((each) => auth.planOf(each)),
+    ["never", "never", "alone", "alone", "alone", "alone"],
+  );
+  assert.deepEqual(
+    grants.map((each) => auth.mayKeepAccess(each)),
+    [true, true, false, false, false, false],
+  );
 });

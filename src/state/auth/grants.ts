@@ -51,7 +51,7 @@ export function withPermissions(role: Role, keyPermission: Permission[]): Role {
  * Returns whether a grant must follow a revoke of its range, to have the same effect on every member. The range's
  * current access is not considered, because another grant can widen it before this one is applied.
  */
-export function needsRevoke(role: Role, granted: Permission): boolean {
+function needsRevoke(role: Role, granted: Permission): boolean {
   return granted.permType !== PermissionType.READWRITE && unorderedKeysOf(role).has(idOf(granted.key));
 }
 
@@ -59,13 +59,21 @@ export function needsRevoke(role: Role, granted: Permission): boolean {
 export type GrantPlan = "alone" | "afterRevoke" | "never";
 
 /**
+ * Returns how to propose a grant so that its range has exactly the granted access afterwards. A grant that etcd would
+ * add to other access is never proposed: its caller may expect either result.
+ */
+export function planOf(role: Role, granted: Permission): GrantPlan {
+  if (needsRevoke(role, granted)) return "afterRevoke";
+  return applyGrant(role.keyPermission, granted).narrowing === "ignored" ? "never" : "alone";
+}
+
+/**
  * Returns how to propose a grant to a cluster with etcd members. Concurrent grants can make any key unordered before this
- * one is applied, so only a revoke makes its effect certain. That must not withdraw access which etcd would have kept.
+ * one is applied, so only a revoke makes its effect certain.
  */
 export function planNextToEtcd(role: Role | undefined, granted: Permission): GrantPlan {
   if (granted.permType === PermissionType.READWRITE) return "alone";
-  if (role === undefined || needsRevoke(role, granted)) return "afterRevoke";
-  return applyGrant(role.keyPermission, granted).narrowing === "ignored" ? "never" : "afterRevoke";
+  return role !== undefined && planOf(role, granted) === "never" ? "never" : "afterRevoke";
 }
 
 /** Returns whether applying a grant to the role can leave members with different access. */

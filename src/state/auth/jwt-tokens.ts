@@ -215,7 +215,7 @@ export class JwtTokens implements Tokens {
 
 /**
  * ECDSA signatures are the two integers concatenated (RFC 7518 §3.4). The PSS salt is as long as the hash (§3.5). Like
- * etcd, verification accepts any salt length, so tokens that earlier builds signed with the longest salt stay valid.
+ * etcd, verification accepts any salt length.
  */
 function signatureOptions(family: Method["family"], signs: boolean): object {
   if (family === "ecdsa") return { dsaEncoding: "ieee-p1363" };

@@ -1,7 +1,14 @@
-/** Reads the ConfChange entries of a Raft log. Pure. */
+/** Reads the entries of a Raft log that concern the membership. Pure. */
 import { EntryType, type EntryBatch } from "../../platform/base/index.js";
-import { ConfChangeType, decodeRaftConfChange } from "../../proto/index.js";
+import {
+  ConfChangeType,
+  decodeClusterMemberAttrSetRequest,
+  decodeRaftConfChange,
+  RaftRequestFields,
+  RequestField,
+} from "../../proto/index.js";
 import { parseConfChangeContext } from "./member-json.js";
+import type { Member } from "./member.js";
 import type { ConfChange } from "./rules.js";
 
 export function readConfChange(data: Uint8Array): ConfChange {
@@ -25,4 +32,16 @@ export function confChangesIn(batches: readonly EntryBatch[], lastIndex: number)
       if (types[index - firstIndex] === EntryType.ConfChange) changes.set(index, readConfChange(batch.dataOf(index)));
   }
   return changes;
+}
+
+const request = new RaftRequestFields();
+
+/** Returns the attributes that a member publishes with an entry, or null for any other entry. */
+export function attributesIn(batch: EntryBatch, index: number): Pick<Member, "id" | "name" | "clientURLs"> | null {
+  if (batch.typeOf(index) !== EntryType.Normal) return null;
+  const data = batch.dataOf(index);
+  request.read(data, 0, data.length);
+  if (request.field !== RequestField.ClusterMemberAttrSet) return null;
+  const { memberID, memberAttributes } = decodeClusterMemberAttrSetRequest(data, request.start, request.end);
+  return { id: memberID, name: memberAttributes?.name ?? "", clientURLs: memberAttributes?.clientUrls ?? [] };
 }

@@ -11,7 +11,8 @@
  *   membership.apply(change);                                      // an error class, or null on success
  *   backend.endEntry(index, term, membership.confStateBytes());
  */
-export { clusterIdOf, hasStarted, memberIdOf, memberIdText, type Member } from "./member.js";
+export { clusterIdOf, hasStarted, urlsOf, memberIdOf, memberIdText, type Member } from "./member.js";
+export { alarmsForClients, diskAlarmIdOf } from "./disk-alarm.js";
 export { applyConfChange, withLearners, applyJointChange, encodeSwap } from "./conf-state.js";
 export {
   formatConfState,
@@ -25,10 +26,10 @@ export {
   parseMember,
   parseMembers,
 } from "./member-json.js";
-export { replacementOf, successorIdOf, type Replacement } from "./replacement.js";
+export { replacementOf, successorIdOf, vacancyOf, type Replacement } from "./replacement.js";
 export { quorumOf, validateConfChange, type ConfChange, type Membership } from "./rules.js";
 export { MembershipStore, type DowngradeInfo } from "./membership-store.js";
 export { parsePeerUrls } from "./peer-urls.js";
 export { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";
 export { findV2Data, formatV2Store, isV2DataPath } from "./v2-store.js";
-export { confChangesIn, readConfChange } from "./conf-entries.js";
+export { attributesIn, confChangesIn, readConfChange } from "./conf-entries.js";

@@ -9,7 +9,7 @@ import type { ConfState } from "../../proto/index.js";
 
 /** etcd-ts extensions to the context of a ConfChange, which etcd ignores. The last two are called conditions. */
 interface ContextExtensions {
-  /** The member that this learner is to replace. In that member's removal, the learner is to be added next. */
+  /** The member that this learner is to replace. In a removal, the learner is to be added next. */
   readonly replaces?: bigint;
   /** The limit that applies to the addition of a learner, instead of each member's own --max-learners. */
   readonly maxLearners?: number;

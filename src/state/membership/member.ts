@@ -49,3 +49,6 @@ export function memberIdText(id: bigint): string {
 /** Returns whether the member has published its attributes, and so may have voted. */
 export const hasStarted = ({ name, clientURLs }: Pick<Member, "name" | "clientURLs">): boolean =>
   name !== "" && clientURLs.length > 0;
+
+/** Returns the peer URLs in a form that can be compared. */
+export const urlsOf = ({ peerURLs }: Pick<Member, "peerURLs">): string => peerURLs.toSorted().join();

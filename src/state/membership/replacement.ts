@@ -3,6 +3,7 @@
  * the new member to the one that removes the old member. There is at most one replacement at a time. Pure.
  */
 import { memberIdOf, type Member } from "./member.js";
+import type { ConfChange } from "./rules.js";
 
 export interface Replacement {
   readonly oldId: bigint;
@@ -21,6 +22,10 @@ export function successorIdOf(oldId: bigint, peerURLs: readonly string[], remove
     if (!removed.has(id)) return id;
   }
 }
+
+/** Returns the context of a change if that is a removal which names a successor, and otherwise null. */
+export const vacancyOf = (change: Pick<ConfChange, "nodeId" | "context"> | null | undefined): ConfChange["context"] =>
+  change?.context?.replaces !== undefined && change.context.member.id !== change.nodeId ? change.context : null;
 
 /** Returns the replacement in progress, or null. */
 export function replacementOf(members: ReadonlyMap<bigint, Member>): Replacement | null {

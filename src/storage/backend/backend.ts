@@ -7,9 +7,10 @@
  * `endEntry` are in the same transaction, together with the consistent index and term passed to `endEntry`. A crash
  * therefore always leaves the state as of some entry.
  */
-import type { RecordReads, RecordSnapshot, RecordSummary } from "../../platform/native/index.js";
+import type { RecordReads, RecordSnapshot, RecordSummary, RevisionRange } from "../../platform/native/index.js";
 import type { SmallBucket } from "./bucket.js";
 import type { CopyPace } from "./rebuild.js";
+import type { FetcherOptions, RecordFetcher } from "./record-fetcher.js";
 
 /** The location of a record that was read. Valid only until the next call to the backend; callers reuse one view. */
 export interface RecordView {
@@ -69,6 +70,26 @@ export interface VerifyOptions extends ScanLimits {
   readonly isBackground?: boolean;
 }
 
+/** The records below the main revision `end` that are in one of the ranges, or are listed. */
+export interface RecordSelection {
+  readonly ranges: readonly RevisionRange[];
+  /** A `RevisionSet`. */
+  readonly listed?:
+    | { has(main: number, sub: number): boolean; parts(): { mains: Float64Array; subs: Uint32Array } }
+    | undefined;
+  readonly end: number;
+}
+
+export interface ChecksumRequest {
+  readonly selection: RecordSelection;
+  /** CRC of the data that precedes the records. */
+  readonly crc: number;
+  /** Awaited between time slices. */
+  readonly yield: () => Promise<void>;
+  /** Returns true if the result is no longer wanted. */
+  readonly isStale: () => boolean;
+}
+
 /** Sizes as etcd reports them. `total` and `inUse` exclude the padding of large values; see sizes.ts. */
 export interface BackendSizes {
   /** Size of the file's pages in bytes, excluding those reserved for LMDB's own use (dbSize). */
@@ -118,6 +139,8 @@ export interface Backend {
   endRecord(end: number): void;
   /** Points `into` at the put or tombstone record of a revision. Returns false if there is no record of that kind. */
   readRecord(main: number, sub: number, tombstone: boolean, into: RecordView): boolean;
+  /** Creates a fetcher, which builds one list of records at a time. */
+  newFetcher(options: FetcherOptions): RecordFetcher;
   /** Reads records on native threads. Absent in a backend that can only be read through `readRecord`. */
   readonly reads?: RecordReads;
   /**
@@ -141,10 +164,10 @@ export interface Backend {
   /** Pins the records on disk for use with `reads`. Returns undefined if no consistent state is available right now. */
   pinRecords?(): RecordPin | undefined;
   /**
-   * Has another thread load a put's record into the page cache. Returns false, and never calls `onFetched`, if the
-   * record is still in the overlay.
+   * Has another thread load put records, each given as its main and its sub revision, into the page cache. Returns
+   * false, and never calls `onFetched`, if all of them are still in the overlay.
    */
-  prefetchRecord?(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean;
+  prefetchRecords?(revisions: readonly number[], onFetched: (hasWaited: boolean) => void): boolean;
   /**
    * `deleteRecord` removes a record that is on disk, and `putOutsideEntry` stores a value in a small bucket. Both are
    * meant for work such as compaction that is not the effect of a Raft entry. They may only be called between entries,
@@ -164,6 +187,11 @@ export interface Backend {
    * are flushed, and resolves to none at the end. Rejects with `StoreCorruptError`.
    */
   verifyRecords(position: ScanPosition, options: VerifyOptions): Promise<RecordSummary[]>;
+  /**
+   * Extends a CRC-32C with the keys and values of the selected records, in revision order. Resolves to undefined if the
+   * request has become stale. Rejects with `StoreCorruptError`.
+   */
+  checksumRecords(request: ChecksumRequest): Promise<number | undefined>;
 
   /**
    * Ends a Raft entry. All changes since the previous call are its effects, and reach the disk together with `index`,

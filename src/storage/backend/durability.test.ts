@@ -111,7 +111,7 @@ function traceEvents(path: string): string[] {
   for (const line of readFileSync(path, "utf8").split("\n")) {
     const mark = /write\(1, "(begin|flushed) (\d+)/.exec(line);
     if (mark !== null) events.push(`${mark[1]} ${mark[2]}`);
-    else if (/fdatasync\(.*= 0$|fdatasync resumed>.*= 0$/.test(line)) events.push("synced");
+    else if (/fdatasync\(.*= 0$/.test(line)) events.push("synced");
     else if (/pwrite64\(\d+, .*, 128, 2088\)/.test(line)) events.push("meta");
   }
   return events;
@@ -119,7 +119,15 @@ function traceEvents(path: string): string[] {
 
 async function flushedFollowsSync(dir: string): Promise<void> {
   const trace = join(dir, "trace");
-  const writer = spawnWriter("writeMarked", dir, ["strace", "-f", "-e", "trace=fdatasync,pwrite64,write", "-o", trace]);
+  // With -z, a call is printed whole when it has succeeded, and is not split by those of other threads.
+  const writer = spawnWriter("writeMarked", dir, [
+    "strace",
+    "-fz",
+    "-e",
+    "trace=fdatasync,pwrite64,write",
+    "-o",
+    trace,
+  ]);
   writer.stdout!.resume();
   assert.deepEqual(await once(writer, "exit"), [0, null]);
   const events = traceEvents(trace);

@@ -103,16 +103,12 @@ function scan(backend: LmdbBackend, from: number): string[] {
   return found;
 }
 
-function hash(backend: LmdbBackend): Promise<number> {
-  const [pin, rules] = [backend.pinRecords(), { crc: 0, compactRevision: -1, endRevision: lastMain }];
-  return new Promise((resolve, reject) => {
-    if (pin === undefined) throw new StoreCorruptError("corrupt main tree");
-    backend.reads.hash(pin.state, rules, backend.reads.newKept(), ({ corruptMain, result }) => {
-      pin.release();
-      if (corruptMain > 0) reject(new StoreCorruptError("corrupt record"));
-      else resolve(result);
-    });
-  });
+function hash(backend: LmdbBackend): Promise<number | undefined> {
+  const selection = { ranges: [{ from: 0, end: lastMain, putsOnly: false }], end: lastMain };
+  const pin = backend.pinRecords();
+  if (pin === undefined) return Promise.reject(new StoreCorruptError("corrupt main tree"));
+  pin.release();
+  return backend.checksumRecords({ selection, crc: 0, yield: () => Promise.resolve(), isStale: () => false });
 }
 
 /** Returns the leases and the size of the records, as a snapshot reads them. */

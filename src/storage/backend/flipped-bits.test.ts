@@ -5,10 +5,11 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { chooseSeed, chooseSeeds } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
+import { isLongRun } from "../../platform/base/test-tier.test-support.js";
 
 const program = fileURLToPath(new URL("flipped-bits.test-support.js", import.meta.url));
 /** Without native/lmdb/page-checks.c, these make LMDB corrupt the heap, or fail a commit with EFAULT or MDB_PROBLEM. */
-const regressionSeeds = process.env["LONG"] === "1" ? [2, 8, 2_096_774_189, 1_820_234_413] : [];
+const regressionSeeds = isLongRun() ? [2, 8, 2_096_774_189, 1_820_234_413] : [];
 const skip = process.platform !== "linux" && "the crash handler is only available on Linux";
 
 function run(

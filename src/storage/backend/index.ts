@@ -35,7 +35,7 @@ export {
   type ScanLimits,
   type ScanPosition,
 } from "./backend.js";
-export { checkDigest, checksumsModulus, corruptionError, StoreCorruptError } from "./checks.js";
+export { checkDigest, checksumsModulus, StoreCorruptError } from "./checks.js";
 export { CommitTimer } from "./commit-timer.js";
 export { CorruptFile, type BucketCensus } from "./corrupt-file.js";
 export { EnvironmentCopy } from "./environment-copy.js";
@@ -46,6 +46,7 @@ export {
   summarizeEnvironment,
   type NewEnvironment,
 } from "./environment-writer.js";
+export { readIndexed } from "./indexed-record.js";
 export { LmdbBackend } from "./lmdb-backend.js";
 export {
   beginCheck,
@@ -63,9 +64,11 @@ export { keyBytesMaxOf, nameBytesMax } from "./long-keys.js";
 export { MemoryBackend } from "./memory-backend.js";
 export type { PinnedFile } from "./pinned-file.js";
 export { PinnedReader, type PinnedRead } from "./pinned-reader.js";
-export type { RecordPin } from "./backend.js";
-export type { RecordSummary } from "../../platform/native/index.js";
+export type { ChecksumRequest } from "./backend.js";
+export type { RecordSummary, RevisionRange } from "../../platform/native/index.js";
 export { RebuildError, type CopyPace, type Rebuild, type StartRebuild } from "./rebuild.js";
+export { checksumByScan, isInRanges } from "./record-selection.js";
+export type { FetchedRecords, RecordFetcher } from "./record-fetcher.js";
 export { recordChecksum, summarizeRecords } from "./record-summaries.js";
 export {
   revisionKey,
@@ -73,7 +76,6 @@ export {
   RevisionKeyError,
   RevisionKeyReader,
   tombstoneKeyBytes,
-  writeRevisionKey,
 } from "./revision-key.js";
 export { decodeUint64, encodeUint64 } from "./uint64.js";
 export { largeDatabaseBytes } from "./unverified-mark.js";

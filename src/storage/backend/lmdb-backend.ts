@@ -13,6 +13,7 @@ import type {
   Backend,
   BackendEntry,
   BackendSizes,
+  ChecksumRequest,
   RecordsDigest,
   RecordView,
   RecordVisitor,
@@ -33,8 +34,11 @@ import { checkSmallKey, entriesFromStored, entryFromStored, storedKeyOf, storedV
 import type { CopyPace } from "./rebuild.js";
 import { Rebuilder } from "./rebuilder.js";
 import { RecordCompression } from "./record-compression.js";
+import { LmdbFetcher } from "./lmdb-fetcher.js";
+import type { FetcherOptions, RecordFetcher } from "./record-fetcher.js";
 import { RecordPins } from "./record-pins.js";
 import type { RecordPin } from "./backend.js";
+import { checksumOnReaderThreads } from "./record-selection.js";
 import { summarizeRecords, verifyOnReaderThread } from "./record-summaries.js";
 import { SegmentQueue } from "./segment-queue.js";
 import { paddingOf, sizesOf } from "./sizes.js";
@@ -128,7 +132,7 @@ export class LmdbBackend implements Backend {
       queue: this.#queue,
       compression: this.#compression,
       changesMax: Math.max(options.batchChangesMax, this.#commitThresholdChanges),
-      onWriting: () => this.#pins.writing(this.#firstUnflushedMain),
+      onWriting: () => this.#pins.writing(this.firstUnflushedMain),
       onFlushed: (flushed) => this.#onFlushed(flushed),
       onError: (error) => this.#fail(error),
     });
@@ -312,25 +316,31 @@ export class LmdbBackend implements Backend {
     this.#writtenChecksums = (this.#writtenChecksums + sum) % checksumsModulus;
   }
 
-  pinRecords(): RecordPin | undefined {
-    return this.#pins.acquire(this.#firstUnflushedMain, this.#flushedIndex);
+  newFetcher(options: FetcherOptions): RecordFetcher {
+    return new LmdbFetcher(this, options);
   }
 
-  prefetchRecord(main: number, sub: number, onFetched: (hasWaited: boolean) => void): boolean {
-    if (main >= this.#firstUnflushedMain) return false;
-    this.reads.fetch(this.#stores.records, main, sub, ({ result }) => onFetched(result > 0));
+  pinRecords(): RecordPin | undefined {
+    return this.#pins.acquire(this.firstUnflushedMain, this.#flushedIndex);
+  }
+
+  prefetchRecords(revisions: readonly number[], onFetched: (hasWaited: boolean) => void): boolean {
+    const { firstUnflushedMain } = this;
+    const onDisk = revisions.filter((_, at) => revisions[at & ~1]! < firstUnflushedMain);
+    if (onDisk.length === 0) return false;
+    this.reads.fetch(this.#stores.records, onDisk, ({ result }) => onFetched(result > 0));
     return true;
   }
 
   /** Lowest main revision that may exist only in memory. All records below it are on disk. */
-  get #firstUnflushedMain(): number {
+  get firstUnflushedMain(): number {
     return Math.min(this.#queue.firstMain, this.#lastMain + 1);
   }
 
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean {
     const { main, sub } = position;
-    if (main < this.#firstUnflushedMain) {
-      const visited = this.#diskScan.scan(position, limits, visitor, this.#firstUnflushedMain);
+    if (main < this.firstUnflushedMain) {
+      const visited = this.#diskScan.scan(position, limits, visitor, this.firstUnflushedMain);
       const pin = this.pinRecords();
       // A page that hides the last records of a revision leaves no gap.
       const problem = pin?.state.findPageError(main, sub, position.main, position.sub) ?? null;
@@ -350,6 +360,10 @@ export class LmdbBackend implements Backend {
     } finally {
       pin.release();
     }
+  }
+
+  checksumRecords(request: ChecksumRequest): Promise<number | undefined> {
+    return checksumOnReaderThreads(this, this.reads, request);
   }
 
   endEntry(index: number, term: number, confState?: Uint8Array): void {

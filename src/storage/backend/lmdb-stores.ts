@@ -43,7 +43,7 @@ import {
   tombstoneKeyBytes,
   writeRevisionKey,
 } from "./revision-key.js";
-import type { FileUsage } from "./sizes.js";
+import { pageBytes, type FileUsage } from "./sizes.js";
 
 /**
  * Pages that are excluded from the reported database size. They are unused even in a nearly empty store, because LMDB
@@ -156,6 +156,7 @@ export function environmentOptions(dbPath: string, quotaBytes: number): object {
     maxDbs: 2 * buckets.length,
     maxReaders: 1024,
     mapSize: mapBytesFor(quotaBytes),
+    pageSize: pageBytes,
     overlappingSync: true,
     safeRestore: true,
     noReadAhead: true,

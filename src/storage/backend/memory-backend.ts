@@ -9,6 +9,7 @@ import type {
   Backend,
   BackendEntry,
   BackendSizes,
+  ChecksumRequest,
   RecordsDigest,
   RecordView,
   RecordVisitor,
@@ -18,6 +19,9 @@ import type {
 import { Bucket, metaKey, smallBuckets, type SmallBucket } from "./bucket.js";
 import { checksumsModulus, corruptEntryError } from "./checks.js";
 import { checkSmallKey } from "./long-keys.js";
+import { checksumByScan } from "./record-selection.js";
+import { MemoryFetcher } from "./memory-fetcher.js";
+import type { FetcherOptions, RecordFetcher } from "./record-fetcher.js";
 import { recordChecksum, summarizeRecords } from "./record-summaries.js";
 import { decodeUint64, encodeUint64 } from "./uint64.js";
 
@@ -77,6 +81,9 @@ export class MemoryBackend implements Backend {
   #bytes = 0;
   /** Digest of the records that were removed before the last simulated restart. */
   removedEarlier: RecordsDigest = { count: 0, sum: 0 };
+
+  /** Runs the completion of a fetch. Tests replace it, so that fetches complete late and out of order. */
+  completeFetch = (complete: () => void): void => complete();
 
   // The state as of the last ended entry, and as of the last flush.
   #ended: Snapshot;
@@ -289,6 +296,10 @@ export class MemoryBackend implements Backend {
     return true;
   }
 
+  newFetcher(options: FetcherOptions): RecordFetcher {
+    return new MemoryFetcher(this, options);
+  }
+
   scanRecords(position: ScanPosition, limits: ScanLimits, visitor: RecordVisitor): boolean {
     let records = 0;
     let bytes = 0;
@@ -309,6 +320,10 @@ export class MemoryBackend implements Backend {
 
   async verifyRecords(position: ScanPosition, limits: ScanLimits): Promise<RecordSummary[]> {
     return summarizeRecords(this, position, limits);
+  }
+
+  checksumRecords(request: ChecksumRequest): Promise<number | undefined> {
+    return checksumByScan(this, request);
   }
 
   endEntry(index: number, term: number, confState?: Uint8Array): void {

@@ -9,7 +9,8 @@ import type { BackendSizes, ReusableSpace } from "./backend.js";
 
 /** Minimum size of a record in a bbolt file without its value: the element header and the revision. */
 export const recordOverheadBytes = 16 + 17;
-const pageBytes = 4096;
+/** Page size of a new database. LMDB would take the host's, with which the same data can need much more space. */
+export const pageBytes = 4096;
 /** Upper estimate of what LMDB adds to an entry: its headers and our checksum. */
 const nodeOverheadBytes = 32;
 /** Upper estimate of a node that refers to a child page or to the pages of a large value. */

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { chooseSeed } from "../../platform/base/seed.test-support.js";
-import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
+import { createTemporaryDir, temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
 import {
   Bucket,
   emptyRecordView,
@@ -54,11 +54,11 @@ class Pair {
   }
 
   /** Applies one entry with up to three changes. It may delete a key and put it again. */
-  write(): void {
+  write(keyOf = (): string => String.fromCharCode(97 + this.prng.below(5))): void {
     const { prng, slow, store } = this;
     store.begin();
     for (let n = 1 + prng.below(3); n > 0; n--) {
-      const key = String.fromCharCode(97 + prng.below(5));
+      const key = keyOf();
       const bytes = Buffer.from(key + "value", "latin1");
       if (prng.below(3) === 0) {
         const end = prng.below(2) === 0 ? "" : "c";
@@ -145,8 +145,10 @@ class Pair {
 
 /** Passes the records to a compaction, `records` at a time, and yields after each time. */
 async function* visitRecords(compaction: Compaction, backend: Backend, records: number): AsyncGenerator<void> {
-  for (const position = { main: 0, sub: 0 }; position.main <= compaction.scheduled.revision;) {
-    const summaries = await backend.verifyRecords(position, { records, bytes: 1 << 20 });
+  while (compaction.position.main <= compaction.scheduled.revision) {
+    const wanted = compaction.skip(records);
+    if (wanted === 0) continue;
+    const summaries = await backend.verifyRecords({ ...compaction.position }, { records: wanted, bytes: 1 << 20 });
     if (summaries.length === 0) return;
     for (const summary of summaries) compaction.visit(summary);
     yield;
@@ -199,6 +201,62 @@ for (const kind of ["memory", "LMDB"]) {
     rmSync(dir, { recursive: true });
   });
 }
+
+for (const kind of ["memory", "LMDB"]) {
+  test(`hashes and records are right when a compaction skips some runs: ${kind} (seed ${seed})`, async (t) => {
+    const backend = kind === "memory" ? new MemoryBackend() : openLmdb(join(temporaryDirOf(t), "db"));
+    const pair = await Pair.open(backend, new SeededPrng(seed + 3));
+    // Ranges end at "c", so these keys change only one at a time.
+    const keyOf = (): string => String.fromCharCode(100 + pair.prng.below(156));
+    for (let n = 0; n < 400; n++) pair.write(keyOf);
+    for (let round = 0; round < 60; round++) {
+      if (round === 40) {
+        pair.store.begin();
+        pair.store.deleteRange(new Uint8Array(1), 0, 1, 0, 1);
+        pair.store.end();
+        pair.endEntry();
+        pair.slow.deleteRange("\0", "\0");
+        pair.slow.end();
+      }
+      for (let n = pair.prng.below(4); n > 0; n--) pair.write(keyOf);
+      const revision = pair.slow.revision - pair.prng.below(3);
+      if (revision <= pair.compactRevision) continue;
+      pair.schedule(revision);
+      const compaction = pair.store.beginCompaction()!;
+      await run(compaction, 1 + pair.prng.below(50), () => pair.prng.below(8) === 0 && pair.write(keyOf), backend);
+      pair.finish(compaction);
+      await backend.flush();
+      pair.checkRecords();
+    }
+    await backend.close();
+  });
+}
+
+test("a compaction reads no kept record that is far from those that it removes, and visits only changed keys", async (t) => {
+  const backend = new MemoryBackend();
+  const store = await openStore(backend);
+  const putKeys = (keys: readonly number[]): void => {
+    store.begin();
+    for (const key of keys) store.put(Buffer.from(`${key}`.padStart(8, "0")), 0, 8, new Uint8Array(0), 0, 0, 0, 0);
+    store.end();
+    store.compact(store.currentRevision);
+    backend.endEntry(backend.consistentIndex + 1, 1);
+  };
+  const compact = async (): Promise<{ indexSlices: number; read: number; removed: number }> => {
+    const compaction = store.beginCompaction()!;
+    const visit = t.mock.method(compaction, "visit");
+    let indexSlices = 1;
+    while (compaction.stepIndex()) indexSlices++;
+    await run(compaction, 500, () => {}, backend);
+    store.endCompaction(compaction);
+    return { indexSlices, read: visit.mock.callCount(), removed: compaction.removed };
+  };
+  putKeys(Array.from({ length: 10_000 }, (_, key) => key));
+  const first = await compact();
+  assert.deepEqual([first.read, first.removed, first.indexSlices > 25], [10_000, 0, true]);
+  putKeys([17, 5000, 9000]);
+  assert.deepEqual(await compact(), { indexSlices: 3, read: 3 * 32 + 3, removed: 3 });
+});
 
 test(`a compaction resumes after a crash at any step, with the same result (seed ${seed})`, async () => {
   for (let crashAt = 0; crashAt < 30; crashAt++) {

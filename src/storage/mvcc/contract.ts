@@ -31,7 +31,7 @@ interface AttachedKey {
 
 /** Dependencies for reading the stored revisions of all keys, to build the key index or compute a hash. */
 export interface HistoryOptions {
-  readonly backend: Pick<Backend, "get" | "scanRecords" | "reads" | "pinRecords" | "isUnverified" | "recordsDigest"> &
+  readonly backend: Pick<Backend, "get" | "scanRecords" | "checksumRecords" | "isUnverified" | "recordsDigest"> &
     Partial<Pick<Backend, "verifyRecords">>;
   /** Lets other work run. Awaited between the time slices of long operations (restore, hash). */
   readonly yield: () => Promise<void>;
@@ -49,14 +49,18 @@ export interface RevisionBounds {
   readonly maxCreate: number;
 }
 
-/** A range to read. `RangeScan.start` copies the bytes, so the buffer may be reused afterwards. */
-export interface RangeQuery {
+/** A key or a range of keys, as offsets into a request. */
+export interface KeySpan {
   bytes: Uint8Array;
   keyStart: number;
   keyEnd: number;
   /** Offsets of RangeRequest.range_end. Empty selects a single key, and a single zero byte means no upper bound. */
   endStart: number;
   endEnd: number;
+}
+
+/** A range to read. `RangeScan.start` copies the bytes, so the buffer may be reused afterwards. */
+export interface RangeQuery extends KeySpan {
   /** Revision to read at. 0 or negative means the latest, including the open write transaction's own changes. */
   revision: number;
   /** Maximum number of records to return, or 0 for no limit. */
@@ -69,26 +73,13 @@ export interface RangeQuery {
   count: boolean;
   /** Whether to return only the count. */
   countOnly: boolean;
-  /** Whether to build the records from the index alone, without value and, as in etcd, without lease. */
-  keysOnly: boolean;
 }
 
-/** Receives the records of a range in key order. */
-export interface RangeSink {
-  /** Called with one marshaled mvccpb.KeyValue in `bytes[start, end)`, which must be copied during the call. */
-  record(bytes: Uint8Array, start: number, end: number): void;
-  /**
-   * If present, called instead of `record` with the revisions of the next `count` records, so that the sink can read
-   * them itself. Returns the number of bytes that it copied.
-   */
-  recordRefs?(mains: Float64Array, subs: Uint32Array, count: number): number;
-}
-
-/** Limits for one time slice of a range read, after which the scan returns so that other work can run. */
+/** Limits for one time slice of a range read, after which it returns so that other work can run. */
 export interface SliceLimits {
   /** Maximum number of index keys to visit. */
   readonly keys: number;
-  /** Maximum bytes to pass to the sink. May be exceeded by one record. */
+  /** Maximum bytes to read or copy. May be exceeded by one record. */
   readonly bytes: number;
 }
 
@@ -158,4 +149,12 @@ export interface HashResult {
 export interface KeyRange {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
+}
+
+/** What a delete would take, in bytes. */
+export interface DeleteSizes {
+  /** Estimated disk space for the tombstones. */
+  readonly tombstoneBytes: number;
+  /** Maximum size of the previous values in a response. */
+  readonly previousBytes: number;
 }

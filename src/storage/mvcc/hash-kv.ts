@@ -1,12 +1,10 @@
 /**
- * Computes HashKV exactly as etcd does: a CRC-32C over the bucket's name, then over the key and value of every record
- * up to the revision. Records that a compaction at the current compaction revision drops, or may have dropped, are
- * excluded. Members compare these hashes, so every rule here must match etcd's, including its quirks.
+ * Computes HashKV exactly as etcd does: a CRC-32C over the bucket's name, then over the key and value of each record
+ * that `hashed-records.ts` selects.
  */
 import { RevisionStatus, type HashResult, type HistoryOptions, type Revisions } from "./contract.js";
 import type { KeyIndex } from "./key-index.js";
-import { hashRecords } from "./hash-records.js";
-import { KeyHasher } from "./key-hasher.js";
+import { hashedRanges, hashPrefix } from "./hashed-records.js";
 
 /** Index keys visited per time slice, which takes a few milliseconds. */
 const keysPerSlice = 4_000;
@@ -49,9 +47,11 @@ async function tryHash(
     await options.yield();
     if (isStale()) return undefined;
   }
-  const keep = scan?.available;
-  const rules = { compactRevision, revision: upTo, keep };
-  const hasher = new KeyHasher(options.crc32c, rules);
-  if (!(await hashRecords(options, rules, hasher, isStale))) return undefined;
-  return { status: RevisionStatus.Ok, hash: hasher.finish(), compactRevision, revision: upTo, currentRevision };
+  const listed = scan !== undefined && scan.available.size > 0 ? scan.available : undefined;
+  const ranges = hashedRanges({ revision: upTo, compactRevision, keepsAny: listed !== undefined });
+  const selection = { ranges, listed, end: upTo + 1 };
+  const crc = options.crc32c(0, hashPrefix);
+  const hash = await options.backend.checksumRecords({ selection, crc, yield: options.yield, isStale });
+  if (hash === undefined) return undefined;
+  return { status: RevisionStatus.Ok, hash, compactRevision, revision: upTo, currentRevision };
 }

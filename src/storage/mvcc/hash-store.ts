@@ -5,8 +5,6 @@
  */
 import { Bucket, buckets, metaKey, type Backend, type BackendEntry, type SmallBucket } from "../backend/index.js";
 import type { MvccStoreOptions } from "./store-options.js";
-import { hashRecords } from "./hash-records.js";
-import { KeyHasher } from "./key-hasher.js";
 
 const ignoredMetaKeys = [metaKey.consistentIndex, metaKey.term, metaKey.storageVersion];
 const encoder = new TextEncoder();
@@ -34,10 +32,10 @@ export async function hashStore(options: MvccStoreOptions, currentRevision: numb
       crc = hashSmall(crc32c, crc, bucket, small.get(bucket)!);
       continue;
     }
-    const rules = { compactRevision: -1, revision: currentRevision, keep: undefined };
-    const hasher = new KeyHasher(crc32c, rules, crc);
-    await hashRecords(options, rules, hasher, () => false);
-    crc = hasher.finish();
+    const end = currentRevision + 1;
+    const selection = { ranges: [{ from: 0, end, putsOnly: false }], end };
+    crc = crc32c(crc, encoder.encode(bucket));
+    crc = (await backend.checksumRecords({ selection, crc, yield: yieldNow, isStale: () => false }))!;
   }
   return crc >>> 0;
 }

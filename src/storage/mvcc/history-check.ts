@@ -3,7 +3,7 @@
  * record's create revision and version follow from the earlier records of its key, and every attached lease exists.
  */
 import { latin1Of } from "../../platform/base/index.js";
-import type { BackendEntry, RecordVisitor } from "../backend/index.js";
+import type { Backend, BackendEntry, RecordVisitor } from "../backend/index.js";
 import type { HistoryOptions } from "./contract.js";
 import { KeyIndex } from "./key-index.js";
 import { KeyValueReader } from "./key-value.js";
@@ -13,7 +13,8 @@ const slice = { records: 1_000, bytes: 4 << 20 } as const;
 /** Maximum number of problems reported. */
 const problemsMax = 20;
 
-interface StoredHistory extends Pick<HistoryOptions, "backend" | "yield"> {
+interface StoredHistory extends Pick<HistoryOptions, "yield"> {
+  readonly backend: Pick<Backend, "get" | "scanRecords">;
   /** The entries of the `lease` bucket. */
   readonly leases: Iterable<BackendEntry>;
 }

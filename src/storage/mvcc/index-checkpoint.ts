@@ -37,7 +37,7 @@ import { WordList } from "./word-list.js";
  * Version of the key index checkpoint file. Increment on every change to its format or to that of the serialized index
  * (`key-index-image.ts`).
  */
-const formatVersion = 2;
+const formatVersion = 3;
 /** Number of doubles in the header, not counting the checksum that follows them. */
 const headNumbers = 6;
 const headBytes = 8 * headNumbers + 8;
@@ -126,8 +126,7 @@ export class CheckpointWriter {
 
   async #add(chunk: Uint8Array): Promise<void> {
     this.#crc = this.#crc32c(this.#crc, chunk);
-    await this.#file.append(new Uint8Array(Uint32Array.of(chunk.length, this.#crc).buffer));
-    await this.#file.append(chunk);
+    await this.#file.append(Buffer.concat([new Uint8Array(Uint32Array.of(chunk.length, this.#crc).buffer), chunk]));
     this.bytes += chunkHeadBytes + chunk.length;
   }
 
@@ -267,7 +266,9 @@ export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> 
   let keys = 0;
   for (const { key, low, high } of keyLeases.attached()) {
     const at = chunk.allocate(leaseWords);
-    chunk.words.set([low, high, key.length], at);
+    chunk.words[at] = low;
+    chunk.words[at + 1] = high;
+    chunk.words[at + 2] = key.length;
     chunk.addBytes(key, 0, key.length);
     if (++keys % stepKeys === 0) yield new Uint8Array(0);
     if (keys % attachedKeysPerChunk > 0) continue;

@@ -18,8 +18,9 @@
  *   // Read one key. `view` then points at a marshaled mvccpb.KeyValue.
  *   store.readKey(bytes, from, to, revision, view);
  *
- *   // Read a range in slices. Abandon the scan if a compaction above its revision is scheduled in between.
- *   if (scan.start(query) === RevisionStatus.Ok) while (!scan.next(sink, limits)) …;
+ *   // Find the records of a range in slices, and read one of them.
+ *   for (scan.start(query); !scan.next(found, keysMax); ) …;
+ *   store.readRevision(found.modMain(row), found.modSub(row), view);
  *
  * To compact, call `store.compact(revision)` during an entry. Then, between entries, call `beginCompaction`, run the
  * steps of the `Compaction`, and call `endCompaction`.
@@ -28,13 +29,14 @@ export { Compaction } from "./compaction.js";
 export {
   RevisionStatus,
   type ChangeListener,
+  type DeleteSizes,
   type HashResult,
   type HistoryOptions,
   type KeyRange,
+  type KeySpan,
   type KeyValueHash,
   type LiveUsage,
   type RangeQuery,
-  type RangeSink,
   type RevisionBounds,
   type SliceLimits,
   type TxnChanges,
@@ -42,6 +44,7 @@ export {
   type RecordListener,
 } from "./contract.js";
 export type { MvccStoreOptions } from "./store-options.js";
+export { FoundRecords } from "./found-records.js";
 export { History } from "./history.js";
 export { findHistoryProblems } from "./history-check.js";
 export {
@@ -56,4 +59,3 @@ export { KeyValueReader } from "./key-value.js";
 export { RangeScan } from "./range-scan.js";
 export { readRevisions } from "./restore.js";
 export { MvccStore, tombstoneBytesOf } from "./store.js";
-export type { ShortScan } from "./short-scan.js";

@@ -11,6 +11,7 @@ import { fail, latin1Of } from "../../platform/base/index.js";
 import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
 import { leafKind } from "./key-index-nodes.js";
 import type { RevisionBounds } from "./contract.js";
+import type { FoundRecords } from "./found-records.js";
 import type { KeyIndexParts } from "./key-index-tree.js";
 
 /** Results of `next` and `countRemaining`. */
@@ -142,25 +143,22 @@ export class KeyIndexCursor {
   }
 
   /**
-   * Visits up to `visitMax` keys. For each that exists at the revision and is within `bounds`, writes its mod revision
-   * to `mains` and `subs`. Returns the number written.
+   * Visits up to `visitMax` keys. Adds those that exist at the revision and are within `bounds` to `found`, but no more
+   * than `foundMax`.
    */
-  nextRevisions(visitMax: number, mains: Float64Array, subs: Uint32Array, bounds: RevisionBounds | null): number {
+  findRecords(found: FoundRecords, foundMax: number, visitMax: number, bounds: RevisionBounds | null): void {
     const { records, tree } = this.#parts;
     const atRevision = this.#atRevision;
-    let found = 0;
-    for (let visited = 0; visited < visitMax; visited++) {
+    const lengthMax = found.length + foundMax;
+    for (let visited = 0; visited < visitMax && found.length < lengthMax && !this.#done; visited++) {
       const inLeaf = !this.#paused && this.#slot < this.#limit;
       const record = inLeaf ? tree.nodes.value(this.#leaf, this.#slot++) : this.#step();
       if (inLeaf) this.visited++;
-      if (record === 0) break;
-      if (!records.read(record, atRevision)) continue;
+      if (record === 0 || !records.read(record, atRevision)) continue;
       this.count++;
-      if (bounds !== null && !isWithin(bounds, records.modMain, records.createMain)) continue;
-      mains[found] = records.modMain;
-      subs[found++] = records.modSub;
+      if (bounds === null || isWithin(bounds, records.modMain, records.createMain))
+        found.add(record, records.keyLength(record), records);
     }
-    return found;
   }
 
   /**

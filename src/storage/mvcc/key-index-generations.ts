@@ -13,6 +13,7 @@
  * it ends with a tombstone.
  */
 import { fail } from "../../platform/base/index.js";
+import { BitSet } from "./bit-set.js";
 import { addRevision, RevisionHistory } from "./key-index-history.js";
 import type { RevisionSet } from "./key-index-revision-set.js";
 import type { WordList } from "./word-list.js";
@@ -55,6 +56,12 @@ export class GenerationTable {
   #freeRecords = 0;
   /** First record of each linked list of key generations that compaction dropped, waiting to be freed by `sweep`. */
   readonly #dropped: number[] = [];
+  /** The keys that a compaction must visit. Every put and tombstone adds its key. */
+  readonly changed = new BitSet();
+
+  /* The revision that the last `compact` kept at or below its revision. Main is 0 if there is none. */
+  keptMain = 0;
+  keptSub = 0;
 
   /* Results of the last read, put or tombstone. */
   modMain = 0;
@@ -63,6 +70,15 @@ export class GenerationTable {
   version = 0;
   previousMain = 0;
   previousSub = 0;
+  /** The highest revision at which a key has been compacted. Reads below it may be wrong. */
+  compactedRevision = 0;
+  /** The key that the last `read` found, if it found the key's newest revision. Otherwise 0. */
+  #newestRead = 0;
+
+  /** Length of the value that the last `read` found. */
+  get readValueBytes(): number {
+    return this.#newestRead === 0 ? this.#history.foundValueBytes : this.valueBytes(this.#newestRead);
+  }
 
   get memoryBytes(): number {
     return this.#capacity * (recordWords + 1) * 4 + this.#history.memoryBytes;
@@ -84,12 +100,15 @@ export class GenerationTable {
     return this.isClosed(id) ? 0 : this.keyLength(id) + this.valueBytes(id);
   }
 
-  /** Counts the stored revisions of a key in all its generations, and the tombstones among them. */
-  countRevisions(id: number): { revisions: number; tombstones: number } {
-    const counts = { revisions: 0, tombstones: 0 };
+  /** Counts the stored revisions of a key in all its generations, and the bytes of its old values. */
+  countRevisions(id: number): { revisions: number; oldValueBytes: number } {
+    const counts = { revisions: 0, oldValueBytes: 0 };
     for (let record = id; record !== 0; record = this.#older(record)) {
       counts.revisions += 1 + this.#word(record, historyCountAt);
-      if (this.isClosed(record)) counts.tombstones++;
+      counts.oldValueBytes += this.#history.sumValueBytes(
+        this.#word(record, historyAt),
+        this.#word(record, historyCountAt),
+      );
     }
     return counts;
   }
@@ -105,6 +124,11 @@ export class GenerationTable {
   /** Whether the generation ends with a tombstone. For a key's own record, this means that the key is deleted. */
   isClosed(id: number): boolean {
     return this.#word(id, modSubAt) >= closedBit;
+  }
+
+  /** Whether the key exists, and has no revision after `atMain`. */
+  isUnchangedAfter(id: number, atMain: number): boolean {
+    return !this.isClosed(id) && this.#newestMain(id) <= atMain;
   }
 
   /** Creates the record for a new key with a single revision. */
@@ -126,7 +150,7 @@ export class GenerationTable {
     return id;
   }
 
-  /** Adds a put. Returns true if it recreated a deleted key. */
+  /** Adds a put, whose value's length must be set next. Returns true if it recreated a deleted key. */
   put(id: number, main: number, sub: number): boolean {
     if (!this.isClosed(id)) {
       this.#advance(id, main, sub);
@@ -161,11 +185,13 @@ export class GenerationTable {
         if (this.isClosed(record)) return false;
         this.modMain = newestMain;
         this.modSub = this.#word(record, modSubAt);
+        this.#newestRead = record;
       } else {
         const newer = this.#findInHistory(record, atMain);
         if (newer < 0) continue;
         this.modMain = this.#history.foundMain;
         this.modSub = this.#history.foundSub;
+        this.#newestRead = 0;
         laterRevisions = newer + 1;
       }
       this.createMain = this.#double(record, createMainAt);
@@ -177,7 +203,7 @@ export class GenerationTable {
 
   /**
    * Appends the key's revisions up to `atMain` to `into`, newest first, and returns how many there are. Each is written
-   * as main (two words) and sub (with `closedBit`). Sets `createMain` and `version` to those of the oldest one.
+   * as in `addRevision`, with `closedBit` in the sub revision. Sets `createMain` and `version` to those of the oldest one.
    */
   list(id: number, atMain: number, into: WordList): number {
     let listed = 0;
@@ -186,7 +212,8 @@ export class GenerationTable {
       const newer = includesNewest ? 0 : this.#findInHistory(record, atMain);
       if (newer < 0) continue;
       const count = this.#word(record, historyCountAt);
-      if (includesNewest) addRevision(into, this.#newestMain(record), this.#word(record, modSubAt));
+      const valueBytes = this.isClosed(record) ? 0 : this.valueBytes(record);
+      if (includesNewest) addRevision(into, this.#newestMain(record), this.#word(record, modSubAt), valueBytes);
       this.#history.list(this.#word(record, historyAt), count, newer, into);
       listed += (includesNewest ? 1 : 0) + count - newer;
       // For a tombstone whose preceding puts were compacted, only the revision matters, so normalize the other fields.
@@ -198,24 +225,28 @@ export class GenerationTable {
   }
 
   /**
-   * Drops the key's revisions that a compaction at `atMain` removes, and adds the one that it keeps (the newest ≤
-   * `atMain`, if any) to `available`. Returns true if nothing is left of the key, in which case the caller must call
+   * Drops the key's revisions that a compaction at `atMain` removes, and sets `keptMain` and `keptSub`.
+   * Returns true if nothing is left of the key, in which case the caller must call
    * `release`.
    */
-  compact(id: number, atMain: number, available: RevisionSet): boolean {
+  compact(id: number, atMain: number): boolean {
+    this.keptMain = 0;
+    this.compactedRevision = atMain;
     const record = this.#oldestKept(id, atMain);
     if (record === 0) return true;
     if (this.#older(record) !== 0) this.#dropped.push(this.#older(record));
     this.#setWord(record, olderAt, 0);
     if (this.#newestMain(record) <= atMain) {
-      available.add(this.#newestMain(record), this.#newestSub(record));
+      this.keptMain = this.#newestMain(record);
+      this.keptSub = this.#newestSub(record);
       this.#trimHistory(record, 0);
       return false;
     }
     const newer = this.#findInHistory(record, atMain);
     // If the generation began after `atMain`, all of it stays.
     if (newer < 0) return false;
-    available.add(this.#history.foundMain, this.#history.foundSub);
+    this.keptMain = this.#history.foundMain;
+    this.keptSub = this.#history.foundSub;
     this.#trimHistory(record, newer + 1);
     return false;
   }
@@ -242,6 +273,7 @@ export class GenerationTable {
    * bytes.
    */
   release(id: number): void {
+    this.changed.delete(id);
     this.#dropped.push(id);
   }
 
@@ -299,7 +331,13 @@ export class GenerationTable {
     this.previousMain = this.#newestMain(id);
     this.previousSub = this.#newestSub(id);
     const count = this.#word(id, historyCountAt);
-    const history = this.#history.append(this.#word(id, historyAt), count, this.previousMain, this.previousSub);
+    const history = this.#history.append(
+      this.#word(id, historyAt),
+      count,
+      this.previousMain,
+      this.previousSub,
+      this.valueBytes(id),
+    );
     this.#setWord(id, historyAt, history);
     this.#setWord(id, historyCountAt, count + 1);
     this.#setNewest(id, main, sub, this.#double(id, createMainAt), this.#double(id, versionAt) + 1);
@@ -363,6 +401,7 @@ export class GenerationTable {
     doubles[start + versionAt] = this.version = version;
     this.modSub = sub;
     this.#setWord(record, modSubAt, sub);
+    this.changed.add(record);
   }
 
   #allocate(): number {

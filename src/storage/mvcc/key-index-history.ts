@@ -2,7 +2,8 @@
  * Stores the revisions of a generation except its newest, oldest first, in typed arrays. The owner keeps each history
  * as a pair (reference, count):
  * - Count 0: no block, and the reference is 0.
- * - Up to `plainMax` revisions: one plain block with three words per revision (main low, main high, sub).
+ * - Up to `plainMax` revisions: one plain block with four words per revision (main low, main high, sub, and the
+ *   length of the value).
  * - More: a chain of long blocks from newest to oldest, each with a header (previous block, count).
  *
  * A dropped chain may have hundreds of thousands of blocks, so `sweep` releases it incrementally.
@@ -11,6 +12,7 @@ import { slabChunkMask, slabChunkShift, WordSlab } from "./key-index-slab.js";
 import type { WordList } from "./word-list.js";
 
 const two32 = 4294967296;
+export const revisionWords = 4;
 const plainMax = 32;
 /**
  * Size classes, in revisions, for a history that fits in a single ("plain") block. A growing history moves from each to
@@ -23,16 +25,20 @@ const longClass = capacities.length;
 /** For each number of revisions, the size class of the single block that holds them. */
 const classOfCount = Uint8Array.from({ length: plainMax + 1 }, (_, count) => capacities.findIndex((c) => c >= count));
 
-/** Appends a revision to `into` as three words (main low, main high, sub), the format that `RevisionHistory` uses. */
-export function addRevision(into: WordList, main: number, sub: number): void {
-  const at = into.allocate(3);
+/** Appends a revision to `into` in the format that `RevisionHistory` uses. */
+export function addRevision(into: WordList, main: number, sub: number, valueBytes: number): void {
+  const at = into.allocate(revisionWords);
   into.words[at] = main >>> 0;
   into.words[at + 1] = Math.floor(main / two32);
   into.words[at + 2] = sub;
+  into.words[at + 3] = valueBytes;
 }
 
 export class RevisionHistory {
-  readonly #slab = new WordSlab([...capacities.map((c) => c * 3), longHeaderWords + longCapacity * 3]);
+  readonly #slab = new WordSlab([
+    ...capacities.map((c) => c * revisionWords),
+    longHeaderWords + longCapacity * revisionWords,
+  ]);
   /**
    * First block of each linked chain of revision blocks that is waiting to be freed by `sweep`. Long chains are rare,
    * so this array stays small.
@@ -41,6 +47,7 @@ export class RevisionHistory {
   /** Result of the last `find`. */
   foundMain = 0;
   foundSub = 0;
+  foundValueBytes = 0;
 
   get memoryBytes(): number {
     return this.#slab.memoryBytes;
@@ -52,19 +59,20 @@ export class RevisionHistory {
   /**
    * Appends a revision to the history at `ref`, which holds `count` revisions, and returns the history's new reference.
    */
-  append(ref: number, count: number, main: number, sub: number): number {
+  append(ref: number, count: number, main: number, sub: number, valueBytes: number): number {
     const to = count < plainMax ? this.#reservePlain(ref, count) : this.#reserveLong(ref, count);
     const words = this.#slab.chunks[to >>> slabChunkShift]!;
     let at = to & slabChunkMask;
-    at += count < plainMax ? count * 3 : longHeaderWords + words[at + 1]!++ * 3;
+    at += count < plainMax ? count * revisionWords : longHeaderWords + words[at + 1]!++ * revisionWords;
     words[at] = main >>> 0;
     words[at + 1] = Math.floor(main / two32);
     words[at + 2] = sub;
+    words[at + 3] = valueBytes;
     return to;
   }
 
   /**
-   * Finds the newest revision with main ≤ `atMain` and sets `foundMain` and `foundSub`. Returns the number of newer
+   * Finds the newest revision with main ≤ `atMain` and sets the `found…` fields. Returns the number of newer
    * revisions in the history, or −1 if no revision matches.
    */
   find(ref: number, count: number, atMain: number): number {
@@ -93,16 +101,30 @@ export class RevisionHistory {
       const held = isPlain ? count : words[start + 1]!;
       const first = isPlain ? start : start + longHeaderWords;
       const listed = Math.max(0, held - skip);
-      let to = into.allocate(3 * listed);
-      for (let at = first + 3 * (listed - 1); at >= first; at -= 3) {
-        into.words[to++] = words[at]!;
-        into.words[to++] = words[at + 1]!;
-        into.words[to++] = words[at + 2]!;
+      let to = into.allocate(revisionWords * listed);
+      for (let at = first + revisionWords * (listed - 1); at >= first; at -= revisionWords) {
+        for (let word = 0; word < revisionWords; word++) into.words[to++] = words[at + word]!;
       }
       skip -= held - listed;
       left -= held;
       block = words[start]!;
     }
+  }
+
+  /** Returns the total length of the values of all revisions in the history. */
+  sumValueBytes(ref: number, count: number): number {
+    const isPlain = count <= plainMax;
+    let sum = 0;
+    for (let block = ref, left = count; left > 0;) {
+      const words = this.#slab.chunks[block >>> slabChunkShift]!;
+      const start = block & slabChunkMask;
+      const held = isPlain ? count : words[start + 1]!;
+      const first = isPlain ? start : start + longHeaderWords;
+      for (let i = 0; i < held; i++) sum += words[first + i * revisionWords + 3]!;
+      left -= held;
+      block = words[start]!;
+    }
+    return sum;
   }
 
   /** Keeps the newest `keep` of `count` revisions and returns the new reference. */
@@ -147,7 +169,7 @@ export class RevisionHistory {
     const clsNow = classOfCount[count]!;
     if (cls === clsNow) return ref;
     const to = this.#slab.allocate(cls);
-    this.#copyWords(ref & slabChunkMask, ref, to & slabChunkMask, to, count * 3);
+    this.#copyWords(ref & slabChunkMask, ref, to & slabChunkMask, to, count * revisionWords);
     this.#slab.release(ref, clsNow);
     return to;
   }
@@ -169,7 +191,7 @@ export class RevisionHistory {
     }
     toWords[at] = 0;
     toWords[at + 1] = count;
-    this.#copyWords(ref & slabChunkMask, ref, at + longHeaderWords, to, count * 3);
+    this.#copyWords(ref & slabChunkMask, ref, at + longHeaderWords, to, count * revisionWords);
     this.#slab.release(ref, classOfCount[count]!);
     return to;
   }
@@ -182,14 +204,15 @@ export class RevisionHistory {
     let hi = count;
     while (lo < hi) {
       const middle = (lo + hi) >>> 1;
-      const at = base + middle * 3;
+      const at = base + middle * revisionWords;
       if (words[at]! + words[at + 1]! * two32 <= atMain) lo = middle + 1;
       else hi = middle;
     }
     if (lo === 0) return -1;
-    const at = base + (lo - 1) * 3;
+    const at = base + (lo - 1) * revisionWords;
     this.foundMain = words[at]! + words[at + 1]! * two32;
     this.foundSub = words[at + 2]!;
+    this.foundValueBytes = words[at + 3]!;
     return count - lo;
   }
 
@@ -211,8 +234,8 @@ export class RevisionHistory {
       if (words[at] !== 0) this.#dropped.push(words[at]!);
       words[at] = 0;
       const left = count - (reached - keep);
-      const first = at + longHeaderWords + (count - left) * 3;
-      words.copyWithin(at + longHeaderWords, first, at + longHeaderWords + count * 3);
+      const first = at + longHeaderWords + (count - left) * revisionWords;
+      words.copyWithin(at + longHeaderWords, first, at + longHeaderWords + count * revisionWords);
       words[at + 1] = left;
       return;
     }
@@ -222,7 +245,7 @@ export class RevisionHistory {
   #copyNewest(ref: number, count: number, to: number, keep: number): void {
     const toAt = to & slabChunkMask;
     if (count <= plainMax) {
-      this.#copyWords((ref & slabChunkMask) + (count - keep) * 3, ref, toAt, to, keep * 3);
+      this.#copyWords((ref & slabChunkMask) + (count - keep) * revisionWords, ref, toAt, to, keep * revisionWords);
       return;
     }
     let left = keep;
@@ -233,7 +256,13 @@ export class RevisionHistory {
       const blockCount = words[at + 1]!;
       const copied = Math.min(left, blockCount);
       left -= copied;
-      this.#copyWords(at + longHeaderWords + (blockCount - copied) * 3, block, toAt + left * 3, to, copied * 3);
+      this.#copyWords(
+        at + longHeaderWords + (blockCount - copied) * revisionWords,
+        block,
+        toAt + left * revisionWords,
+        to,
+        copied * revisionWords,
+      );
       block = words[at]!;
     }
   }

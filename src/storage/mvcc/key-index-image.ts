@@ -6,19 +6,18 @@
  * number of words used by its rows, the rows, and then the key blocks as laid out in the arena. Each row contains:
  * - the key's length, and its number of revisions;
  * - the create revision and the version of the oldest revision, in two words each;
- * - the length of the key's current value, if any, which only matters if the key has not changed since;
- * - the revisions, newest first: main in two words, then sub, whose top bit marks a tombstone.
+ * - the revisions, newest first: main in two words, sub, whose top bit marks a tombstone, and the value's length.
  */
 import { fail } from "../../platform/base/index.js";
 import { arenaChunkShift, arenaUnitMask, blockWords, chunkBytes } from "./key-index-arena.js";
 import { KeyIndexCursor } from "./key-index-cursor.js";
 import { closedBit, subMask } from "./key-index-generations.js";
+import { revisionWords } from "./key-index-history.js";
 import { slotsMax } from "./key-index-nodes.js";
 import type { KeyIndexParts } from "./key-index-tree.js";
 import { WordList } from "./word-list.js";
 
-const headWords = 7;
-const revisionWords = 3;
+const headWords = 6;
 const two32 = 4294967296;
 /** Limits for one chunk of the serialized key index. */
 const imageChunkKeys = 2_000;
@@ -77,7 +76,6 @@ function addKey(
   words[head + 3] = Math.floor(records.createMain / two32);
   words[head + 4] = records.version % two32;
   words[head + 5] = Math.floor(records.version / two32);
-  words[head + 6] = records.isClosed(record) ? 0 : records.valueBytes(record);
   const ref = records.keyRef(record);
   const start = (ref & arenaUnitMask) << 2;
   blocks.addBytes(arena.chunks[ref >>> arenaChunkShift]!, start, start + length, blockWords(length));
@@ -134,13 +132,14 @@ export class KeyIndexLoader {
     const sub = words[at + 2]!;
     const isClosed = sub >= closedBit;
     const record = records.create(keyRef, words[head]!, main, sub & subMask, createMain, version, isClosed);
+    records.setValueBytes(record, words[at + 3]!);
     for (at -= revisionWords; at >= newest; at -= revisionWords) {
       const nextMain = words[at]! + words[at + 1]! * two32;
       const nextSub = words[at + 2]!;
       if (nextSub >= closedBit) records.tombstone(record, nextMain, nextSub & subMask);
       else records.put(record, nextMain, nextSub);
+      records.setValueBytes(record, words[at + 3]!);
     }
-    records.setValueBytes(record, words[head + 6]!);
     return record;
   }
 }

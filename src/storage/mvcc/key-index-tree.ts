@@ -173,20 +173,18 @@ export class KeyTree {
   }
 
   /**
-   * Removes the leaf's records that are marked in `dead` (one byte per slot), and merges nodes that have become small.
-   * The records and their key bytes must still be valid, and the caller releases them afterwards.
+   * Removes a deleted key, and merges nodes that have become small. The record and its key bytes must still be valid,
+   * and the caller releases them afterwards.
    */
-  removeMarked(leaf: number, dead: Uint8Array): void {
-    const ref = this.nodes.keyRef(leaf, 0, leafKind);
+  remove(record: number): void {
+    const ref = this.#records.keyRef(record);
     const chunk = this.#arena.chunks[ref >>> arenaChunkShift]!;
     const start = (ref & arenaUnitMask) << 2;
-    this.descend(chunk, start, start + this.nodes.keyLength(leaf, 0, leafKind));
+    const end = start + this.#records.keyLength(record);
+    const leaf = this.descend(chunk, start, end);
     this.#invalidatePositions();
-    for (let slot = this.nodes.count(leaf) - 1; slot >= 0; slot--) {
-      if (dead[slot] === 0) continue;
-      this.nodes.remove(leaf, leafKind, slot);
-      this.size--;
-    }
+    this.nodes.remove(leaf, leafKind, this.nodes.lowerBound(leaf, leafKind, chunk, start, end));
+    this.size--;
     this.#rebalance(leaf, this.#height - 1, leafKind);
   }
 

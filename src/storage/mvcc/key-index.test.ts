@@ -9,6 +9,7 @@ import {
   KeyIndex,
   KeyIndexCursor,
   RevisionSet,
+  type KeyIndexCompaction,
   type KeyIndexScan,
 } from "./key-index.js";
 import { chunkBytes } from "./key-index-arena.js";
@@ -58,11 +59,11 @@ function range(index: KeyIndex, key: string, end: string, atRevision: number): M
   seek(cursor, key, end, atRevision);
   return drain(cursor);
 }
-function finish(scan: KeyIndexScan, keysMax: number): KeyIndexScan {
+function finish<Scan extends KeyIndexScan | KeyIndexCompaction>(scan: Scan, keysMax: number): Scan {
   while (scan.step(keysMax));
   return scan;
 }
-function assertKeptRevisions(scan: KeyIndexScan, expected: Set<string>): void {
+function assertKeptRevisions(scan: KeyIndexScan | KeyIndexCompaction, expected: Set<string>): void {
   assert.equal(scan.available.size, expected.size);
   for (const revision of expected) {
     const [main, sub] = revision.split(".").map(Number);
@@ -497,7 +498,7 @@ test("a paused cursor resumes correctly after puts, deletes and compaction", () 
     const cursor = new KeyIndexCursor(index);
     seek(cursor, key, end, at);
     const got: ModelItem[] = [];
-    let compaction: KeyIndexScan | undefined;
+    let compaction: KeyIndexCompaction | undefined;
     for (let state: number = cursorMore; state !== cursorEnd;) {
       for (let slice = random(20); slice > 0 && state !== cursorEnd; slice--) {
         state = cursor.next(1 + random(5));

@@ -12,13 +12,14 @@ import { fail, isOpenEnd } from "../../platform/base/index.js";
 import { KeyArena } from "./key-index-arena.js";
 import { GenerationTable } from "./key-index-generations.js";
 import { LivenessLog } from "./key-index-liveness-log.js";
+import { KeyIndexCompaction, type EarlierCompaction } from "./key-index-compaction.js";
 import { RemainingCountCache } from "./key-index-count-cache.js";
 import { KeyIndexScan } from "./key-index-scan.js";
 import { KeyTree } from "./key-index-tree.js";
 
 export { cursorEnd, cursorItem, cursorMore, isWithin, KeyIndexCursor } from "./key-index-cursor.js";
 export { RevisionSet } from "./key-index-revision-set.js";
-export { KeyIndexScan };
+export { KeyIndexCompaction, KeyIndexScan };
 
 export class KeyIndex {
   /* Public only for use by cursors and scans. */
@@ -172,11 +173,11 @@ export class KeyIndex {
   }
 
   /**
-   * Starts a compaction. The scan's steps drop the revisions that etcd drops at `atRevision`, and its `available` set
+   * Starts a compaction. Its steps drop the revisions that etcd drops at `atRevision`, and its `available` set
    * collects the revisions ≤ `atRevision` that the physical compaction must keep.
    */
-  compaction(atRevision: number): KeyIndexScan {
-    return new KeyIndexScan(this, atRevision, { drop: true, isCompacted: false });
+  compaction(atRevision: number, earlier?: EarlierCompaction): KeyIndexCompaction {
+    return new KeyIndexCompaction(this, atRevision, earlier);
   }
 
   /**
@@ -184,7 +185,7 @@ export class KeyIndex {
    * not changed.
    */
   keep(atRevision: number, isCompacted = false): KeyIndexScan {
-    return new KeyIndexScan(this, atRevision, { drop: false, isCompacted });
+    return new KeyIndexScan(this, atRevision, isCompacted);
   }
 
   /** Adds a tombstone to a key in the leaf found by the last `descend`. Returns false if the key does not exist. */

@@ -4,7 +4,7 @@
  * The fields are 1 key, 2 create_revision, 3 mod_revision, 4 version, 5 value and 6 lease. They are written in
  * ascending order, and zero values are omitted. A tombstone holds only field 1.
  */
-import { writeVarint, writeVarintHalves } from "../../proto/index.js";
+import { sizeVarint, writeVarint, writeVarintHalves } from "../../proto/index.js";
 import type { RecordView } from "../backend/index.js";
 
 /** Upper bound on the encoded size of everything except the key and value bytes. */
@@ -14,6 +14,23 @@ export const keyValueOverheadMax = 64;
  * against 590 ns for the loop).
  */
 const loopBytesMax = 24;
+
+/** Maximum number of bytes by which a lease makes a record larger than `keyValueBytes`. */
+export const leaseBytesMax = 12;
+
+/** Returns the size of a put record without a lease, including the tag and length that frame it in a response. */
+export function keyValueBytes(
+  keyBytes: number,
+  valueBytes: number,
+  create: number,
+  mod: number,
+  version: number,
+): number {
+  const revisions = 3 + sizeVarint(create) + sizeVarint(mod) + sizeVarint(version);
+  return fieldBytes(fieldBytes(keyBytes) + revisions + fieldBytes(valueBytes));
+}
+
+const fieldBytes = (length: number): number => (length === 0 ? 0 : 1 + sizeVarint(length) + length);
 
 /** Copies `source[start, end)` to `target` at `at`; returns the end. */
 function copyBytes(target: Uint8Array, at: number, source: Uint8Array, start: number, end: number): number {

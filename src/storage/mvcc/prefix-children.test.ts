@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prefixEnd, SeededPrng } from "../../platform/base/index.js";
 import type { KeyUsage, UsageRequest } from "../../proto/index.js";
+import { imageOf, KeyIndexLoader } from "./key-index-image.js";
 import { KeyIndex } from "./key-index.js";
 import { listChildren, type KeyInterval } from "./prefix-children.js";
 
@@ -36,28 +37,45 @@ function listAll(
 }
 
 function requestOf(prefix: string, more: Partial<UsageRequest> = {}): UsageRequest {
-  const flags = { groupsOnly: false, history: false, serializable: false };
+  const flags = { groupsOnly: false, history: false, serializable: false, largest: 0 };
   return { prefix: bytes(prefix), separator: bytes("/"), start: bytes(""), ...flags, ...more };
 }
 
-test("listings equal a sum over all writes, for any prefix, separator and readable ranges", () => {
+test("listings equal a sum over the stored writes, for any prefix, separator and readable ranges", () => {
   const prng = new SeededPrng(7);
   const below = (limit: number): number => prng.uint32() % limit;
   const word = (length: number): string => Array.from({ length }, () => "/ab\xff\0"[below(5)]).join("");
-  const index = new KeyIndex();
-  const model = new Map<string, { isLive: boolean; puts: number; tombstones: number }>();
-  // All values of a key have one length, so that the estimate of its history is exact.
-  const valueBytes = (key: string): number => 3 * key.length;
+  let index = new KeyIndex();
+  const model = new Map<string, { main: number; isPut: boolean; bytes: number }[]>();
   for (let revision = 1; revision <= 30_000; revision++) {
     const key = word(1 + below(8));
-    const state = model.get(key) ?? { isLive: false, puts: 0, tombstones: 0 };
-    model.set(key, state);
-    state.isLive = !state.isLive || below(2) === 0;
-    if (state.isLive) index.put(bytes(key), 0, key.length, revision, 0, valueBytes(key));
+    const writes = model.get(key) ?? [];
+    model.set(key, writes);
+    // The shortest keys are rarely deleted, so that their histories take several blocks.
+    const isPut = writes.at(-1)?.isPut !== true || below(key.length === 1 ? 200 : 2) > 0;
+    const valueBytes = isPut ? below(1_000_000) : 0;
+    if (isPut) index.put(bytes(key), 0, key.length, revision, 0, valueBytes);
     else index.tombstone(bytes(key), 0, key.length, revision, 0);
-    state[state.isLive ? "puts" : "tombstones"]++;
+    writes.push({ main: revision, isPut, bytes: key.length + valueBytes });
   }
+  const compact = (at: number): void => {
+    for (const scan = index.compaction(at); scan.step(1000););
+    for (const [key, writes] of model) {
+      const kept = writes.findLast(({ main }) => main <= at);
+      const left = writes.filter((write) => write.main >= at || (write === kept && write.isPut));
+      model.set(key, left);
+    }
+  };
+  const reload = (): void => {
+    const loaded = new KeyIndex();
+    const loader = new KeyIndexLoader(loaded);
+    for (const chunk of imageOf(index, Infinity)) if (chunk.length > 0) loader.add(chunk);
+    loader.end();
+    index = loaded;
+  };
   for (let round = 0; round < 100; round++) {
+    if (round % 30 === 29) compact(round * 330);
+    if (round % 20 === 19) reload();
     const [prefix, separator] = [word(below(3)), word(below(3))];
     const [groupsOnly, history] = [below(2) === 0, below(2) === 0];
     const end = prefixEnd(bytes(prefix));
@@ -67,14 +85,19 @@ test("listings equal a sum over all writes, for any prefix, separator and readab
       { start: bytes(gapEnd), end: end.equals(bytes("\0")) ? null : end },
     ];
     const expected = new Map<string, KeyUsage>();
-    for (const [key, { isLive, puts, tombstones }] of model) {
+    for (const [key, writes] of model) {
       if (!key.startsWith(prefix) || (key >= gapStart && key < gapEnd)) continue;
       const from = prefix.length + Number(prefix === "" || prefix.endsWith(separator));
       const at = separator === "" ? -1 : key.indexOf(separator, from);
       const name = at !== -1 ? key.slice(0, at + separator.length) : groupsOnly ? ungrouped : key;
-      const [keys, size] = [Number(isLive), key.length + valueBytes(key)];
-      const old = { oldRevisions: puts - keys + tombstones, oldBytes: (puts - keys) * size + tombstones * key.length };
-      add(expected, name, { keys, bytes: keys * size, ...(history ? old : { oldRevisions: 0, oldBytes: 0 }) });
+      const last = writes.at(-1);
+      const [keys, size] = last?.isPut ? [1, last.bytes] : [0, 0];
+      const old = {
+        oldRevisions: writes.length - keys,
+        oldBytes: writes.reduce((sum, each) => sum + each.bytes, -size),
+      };
+      if (!history) Object.assign(old, { oldRevisions: 0, oldBytes: 0 });
+      add(expected, name, { keys, bytes: size, ...old });
     }
     const request = requestOf(prefix, { separator: bytes(separator), groupsOnly, history });
     assert.deepEqual(listAll(index, request, intervals)[0], expected, `round ${round}`);

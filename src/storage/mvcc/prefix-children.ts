@@ -16,6 +16,7 @@ export interface KeyInterval {
 export interface ChildrenPage {
   readonly children: readonly UsageChild[];
   readonly ungrouped: KeyUsage;
+  readonly largest: readonly UsageChild[];
   /** The keys and bytes in all intervals, regardless of where the page starts and ends. */
   readonly total: LiveUsage;
   /** Null if the listing is complete. */
@@ -28,7 +29,9 @@ const workPerKey = 2;
 const workPerChild = 12;
 const workPerGroup = 48;
 const keyBytesPerWork = 128;
-const generationsPerWork = 16;
+const revisionsPerWork = 16;
+/** Upper limit of the request's `largest`. */
+const largestMax = 100;
 
 const openEnd = Uint8Array.of(0);
 const noUsage = (): KeyUsage => ({ keys: 0, bytes: 0, oldRevisions: 0, oldBytes: 0 });
@@ -43,7 +46,7 @@ export function listChildren(index: KeyIndex, request: UsageRequest, intervals: 
     const from = Buffer.compare(request.start, start) > 0 ? request.start : start;
     if (end === null || Buffer.compare(from, end) < 0) next ??= listing.visit({ start: from, end });
   }
-  return { children: listing.children, ungrouped: listing.ungrouped, total, next };
+  return { children: listing.children, ungrouped: listing.ungrouped, largest: listing.largest(), total, next };
 }
 
 function addLive(sum: { keys: number; bytes: number }, index: KeyIndex, { start, end }: KeyInterval): void {
@@ -53,18 +56,51 @@ function addLive(sum: { keys: number; bytes: number }, index: KeyIndex, { start,
   sum.bytes += index.liveBytesBetween(...range);
 }
 
+/** The index records of the keys that occupy the most space with their history, the largest first. */
+class LargestKeys {
+  readonly entries: { readonly record: number; readonly bytes: number }[] = [];
+  readonly #limit: number;
+
+  constructor(limit: number) {
+    this.#limit = Math.min(limit, largestMax);
+  }
+
+  /** Returns whether the key is among the largest so far. */
+  offer(record: number, bytes: number): boolean {
+    const { entries } = this;
+    let at = entries.length;
+    while (at > 0 && entries[at - 1]!.bytes < bytes) at--;
+    if (at >= this.#limit) return false;
+    entries.splice(at, 0, { record, bytes });
+    if (entries.length > this.#limit) entries.pop();
+    return true;
+  }
+}
+
 class Listing {
   readonly children: UsageChild[] = [];
   readonly ungrouped = noUsage();
   readonly #index: KeyIndex;
   readonly #request: UsageRequest;
   readonly #cursor: KeyIndexCursor;
+  readonly #largestGrouped: LargestKeys;
+  readonly #largestUngrouped: LargestKeys;
   #work = 0;
 
   constructor(index: KeyIndex, request: UsageRequest) {
     this.#index = index;
     this.#request = request;
     this.#cursor = new KeyIndexCursor(index);
+    this.#largestGrouped = new LargestKeys(request.largest);
+    this.#largestUngrouped = new LargestKeys(request.largest);
+  }
+
+  largest(): UsageChild[] {
+    return [...this.#largestGrouped.entries, ...this.#largestUngrouped.entries].map(({ record }) => {
+      const usage = noUsage();
+      this.#addRecord(usage, record);
+      return { name: Uint8Array.from(this.#index.tree.keyOf(record)), isGroup: false, usage };
+    });
   }
 
   /** Adds the keys of an interval. Returns the key at which the work ran out, or null if it did not. */
@@ -80,7 +116,7 @@ class Listing {
       const groupLength = childPrefixLength(key, prefix.length, separator);
       const usage = this.#usageFor(key, groupLength);
       if (groupLength === -1) {
-        this.#addRecord(usage, record);
+        this.#largestUngrouped.offer(record, this.#addRecord(usage, record));
         continue;
       }
       const groupEnd = prefixEnd(key.subarray(0, groupLength));
@@ -99,7 +135,9 @@ class Listing {
       for (let record = this.#cursor.nextRecord(); record !== 0; record = this.#cursor.nextRecord()) {
         if (this.#work >= workMax && this.#cursor.visited > 1) return Uint8Array.from(this.#index.tree.keyOf(record));
         this.#work++;
-        this.#addRecord(usage, record);
+        // The key may become part of the response.
+        if (this.#largestGrouped.offer(record, this.#addRecord(usage, record)))
+          this.#work += this.#index.records.keyLength(record) / keyBytesPerWork;
       }
     } else {
       // The tree has the sums of its subtrees, so the keys need not be visited.
@@ -127,16 +165,20 @@ class Listing {
     return usage;
   }
 
-  #addRecord(usage: KeyUsage, record: number): void {
+  /** Returns the bytes that it has added. */
+  #addRecord(usage: KeyUsage, record: number): number {
     const { records } = this.#index;
     const live = records.isClosed(record) ? 0 : 1;
+    const liveBytes = records.liveBytes(record);
     usage.keys += live;
-    usage.bytes += records.liveBytes(record);
-    if (!this.#request.history) return;
-    const { revisions, tombstones } = records.countRevisions(record);
-    usage.oldRevisions += revisions - live;
-    usage.oldBytes += (revisions - live) * records.keyLength(record);
-    usage.oldBytes += (revisions - live - tombstones) * records.valueBytes(record);
-    this.#work += tombstones / generationsPerWork;
+    usage.bytes += liveBytes;
+    if (!this.#request.history) return liveBytes;
+    const { revisions, oldValueBytes } = records.countRevisions(record);
+    const oldRevisions = revisions - live;
+    const oldBytes = oldRevisions * records.keyLength(record) + oldValueBytes;
+    usage.oldRevisions += oldRevisions;
+    usage.oldBytes += oldBytes;
+    this.#work += oldRevisions / revisionsPerWork;
+    return liveBytes + oldBytes;
   }
 }

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { chooseSeed } from "../../platform/base/seed.test-support.js";
-import { MemoryBackend } from "../backend/index.js";
-import { KeyValueReader, MvccStore, RevisionStatus, type RangeSink } from "./index.js";
+import { emptyRecordView, MemoryBackend } from "../backend/index.js";
+import { FoundRecords, KeyValueReader, MvccStore } from "./index.js";
 
 interface Page {
   readonly from: string;
@@ -56,25 +56,18 @@ class Harness {
     }
   }
 
-  /** Reads one page. `visited` is the number of keys that the scan visited. */
+  /** Reads one page. `visited` is the work of the scan, in keys. */
   read({ from, end, limit, revision }: Page): { count: number; last: string; visited: number } {
     const bytes = Buffer.from(from + end);
     const offsets = { bytes, keyStart: 0, keyEnd: from.length, endStart: from.length, endEnd: bytes.length };
     const scan = this.store.newRangeScan();
-    const status = scan.start({ ...offsets, revision, limit, count: true, countOnly: false, keysOnly: false });
-    assert.equal(status, RevisionStatus.Ok);
-    const kv = new KeyValueReader();
-    let [last, visited] = ["", 0];
-    const sink: RangeSink = {
-      record: (record, start, stop) => {
-        kv.read(record, start, stop);
-        last = Buffer.from(record.subarray(kv.keyStart, kv.keyEnd)).toString();
-      },
-    };
-    for (let isDone = false; !isDone; visited += scan.visited) {
-      isDone = scan.next(sink, { keys: 1 + this.prng.below(100), bytes: Infinity });
-    }
-    return { count: scan.count, last, visited };
+    scan.start({ ...offsets, revision, limit, count: true, countOnly: false });
+    const [found, view, kv] = [new FoundRecords(), emptyRecordView(), new KeyValueReader()];
+    let visited = 0;
+    for (let isDone = false; !isDone; visited += scan.visited) isDone = scan.next(found, 1 + this.prng.below(100));
+    if (found.length > 0) this.store.readFoundKey(found, found.length - 1, view);
+    kv.readView(view);
+    return { count: scan.count, last: Buffer.from(view.bytes.subarray(kv.keyStart, kv.keyEnd)).toString(), visited };
   }
 }
 

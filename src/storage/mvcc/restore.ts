@@ -8,6 +8,7 @@ import {
   checksumsModulus,
   metaKey,
   RevisionKeyReader,
+  type Backend,
   type RecordVisitor,
 } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
@@ -134,7 +135,7 @@ interface StoredRevisions {
  * Reads the store's revisions. `lastMain` is the revision of the last record. A compaction may have removed later
  * records, so the compaction revisions also count toward the current revision.
  */
-export function readRevisions(backend: HistoryOptions["backend"], lastMain: number): StoredRevisions {
+export function readRevisions(backend: Pick<Backend, "get">, lastMain: number): StoredRevisions {
   const finished = readCompactRevision(backend, metaKey.finishedCompactRevision);
   const scheduled = readCompactRevision(backend, metaKey.scheduledCompactRevision);
   return {
@@ -145,7 +146,7 @@ export function readRevisions(backend: HistoryOptions["backend"], lastMain: numb
   };
 }
 
-function readCompactRevision(backend: HistoryOptions["backend"], key: Uint8Array): number {
+function readCompactRevision(backend: Pick<Backend, "get">, key: Uint8Array): number {
   const value = backend.get(Bucket.Meta, key);
   if (value === undefined) return -1;
   const revision = new RevisionKeyReader();

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { SeededPrng } from "../../platform/base/index.js";
 import { chooseSeed } from "../../platform/base/seed.test-support.js";
 import { temporaryDirOf } from "../../platform/base/temporary-dir.test-support.js";
+import { sizeVarint } from "../../proto/index.js";
 import {
   Bucket,
   emptyRecordView,
@@ -16,7 +17,7 @@ import {
   type Backend,
 } from "../backend/index.js";
 import { prepareCompressed } from "../backend/compression.test-support.js";
-import { KeyValueReader, MvccStore, RevisionStatus, type RangeQuery, type RangeScan } from "./index.js";
+import { FoundRecords, KeyValueReader, MvccStore, RevisionStatus, type RangeQuery, type RangeScan } from "./index.js";
 import { crc32cByTable, marshal, SlowStore, type SlowRecord } from "./slow-store.test.js";
 
 const seed = chooseSeed(1234);
@@ -142,7 +143,7 @@ class Pair {
     checkReader(view, expected);
   }
 
-  query(): RangeQuery & { from: string; end: string } {
+  query(): RangeQuery & { from: string; end: string; keysOnly: boolean } {
     const from = this.key();
     const end = this.end(from);
     const bytes = Buffer.from(from + end, "latin1");
@@ -157,15 +158,16 @@ class Pair {
   checkRange(between: () => void = () => {}, scan = this.scan): void {
     const query = this.query();
     const expected = this.slow.at(query.revision || Infinity, query.from, query.end);
-    assert.equal(scan.start(query), RevisionStatus.Ok);
-    const wrong = query.bytes.fill(0xff); // the scan must have copied the keys
-    assert.ok(wrong.length >= 0);
-    const found: string[] = [];
-    const sink = {
-      record: (bytes: Uint8Array, start: number, end: number): void =>
-        void found.push(Buffer.from(bytes.subarray(start, end)).toString("hex")),
-    };
-    while (!scan.next(sink, { keys: 1 + this.prng.below(8), bytes: 1 + this.prng.below(2000) })) between();
+    scan.start(query);
+    // The scan must have copied the keys.
+    query.bytes.fill(0xff);
+    const [rows, view] = [new FoundRecords(), emptyRecordView()];
+    while (!scan.next(rows, 1 + this.prng.below(8))) between();
+    const found = Array.from({ length: rows.length }, (_, row) => {
+      if (query.keysOnly) this.store.readFoundKey(rows, row, view);
+      else this.store.readRevision(rows.modMain(row), rows.modSub(row), view);
+      return textOf(view);
+    });
     const limit = query.countOnly ? 0 : query.limit || Infinity;
     const shown = expected
       .slice(0, limit)
@@ -174,7 +176,10 @@ class Pair {
       found,
       shown.map((record) => marshal(record).toString("hex")),
     );
-    assert.equal(scan.returned, shown.length);
+    for (const [row, record] of shown.entries()) {
+      const { length } = marshal({ ...record, lease: 0n });
+      assert.equal(rows.fieldBytes(row, !query.keysOnly), 1 + sizeVarint(length) + length);
+    }
     assert.equal(scan.more, !query.countOnly && expected.length > shown.length);
     if (query.count || query.countOnly || query.limit === 0) assert.equal(scan.count, expected.length);
   }
@@ -282,19 +287,31 @@ test("revisions of an empty store, and after finished and interrupted compaction
   );
 });
 
-test(`hashes with a compaction scheduled at any revision (seed ${seed})`, async () => {
-  const pair = await Pair.open(new MemoryBackend(), new SeededPrng(seed + 3));
-  for (let i = 0; i < 60; i++) pair.writeEntry(true);
-  for (let compact = 1; compact <= pair.slow.revision; compact++) {
-    pair.backend.put(Bucket.Meta, metaKey.scheduledCompactRevision, revisionKey(compact, 0));
-    await pair.reopen(pair.backend);
-    for (const revision of [compact, pair.slow.revision, compact + pair.prng.below(pair.slow.revision - compact + 1)]) {
-      const { hash, compactRevision } = await pair.store.hashKv(revision);
-      assert.equal(compactRevision, compact);
-      assert.equal(hash, pair.slow.hash(revision, compact), `at ${revision}, compacted at ${compact}`);
+for (const kind of ["memory", "LMDB"]) {
+  test(`hashes with a compaction scheduled at any revision, also without live keys: ${kind} (seed ${seed})`, async (t) => {
+    const dbPath = join(temporaryDirOf(t), "db");
+    const options = { ...lmdbBackendDefaults, dbPath, onFatal: (error: Error) => assert.fail(error) };
+    const backend = kind === "memory" ? new MemoryBackend() : LmdbBackend.open(options);
+    const pair = await Pair.open(backend, new SeededPrng(seed + 3));
+    for (let i = 0; i < 60; i++) pair.writeEntry(true);
+    runTransaction(pair.store, () => pair.store.deleteRange(new Uint8Array(1), 0, 1, 0, 1));
+    pair.slow.deleteRange("\0", "\0");
+    pair.slow.end();
+    backend.endEntry(backend.consistentIndex + 1, 1);
+    await backend.flush();
+    const last = pair.slow.revision;
+    for (let compact = 1; compact <= last; compact++) {
+      const store = await compactedAt(backend, compact);
+      for (const revision of [compact, last, last - 1, compact + pair.prng.below(last - compact + 1)]) {
+        if (revision < compact) continue;
+        const { hash, compactRevision } = await store.hashKv(revision);
+        assert.equal(compactRevision, compact);
+        assert.equal(hash, pair.slow.hash(revision, compact), `at ${revision}, compacted at ${compact}`);
+      }
     }
-  }
-});
+    await backend.close();
+  });
+}
 
 test("hashes of an empty store, of a negative revision, and cached from compactions", async () => {
   const pair = await Pair.open(new MemoryBackend(), new SeededPrng(seed + 4));

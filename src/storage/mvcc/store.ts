@@ -4,17 +4,26 @@
  */
 import { assert, fail, prefixEnd } from "../../platform/base/index.js";
 import type { UsageRequest } from "../../proto/index.js";
-import { Bucket, metaKey, revisionKey, storedBytesOf, type Backend, type RecordView } from "../backend/index.js";
+import {
+  Bucket,
+  metaKey,
+  readIndexed,
+  revisionKey,
+  storedBytesOf,
+  type Backend,
+  type RecordView,
+} from "../backend/index.js";
 import { Compaction, type ScheduledCompaction } from "./compaction.js";
 import { CompactionHashes } from "./compaction-hashes.js";
 import {
   RevisionStatus,
   type ChangeListener,
+  type DeleteSizes,
   type HashResult,
   type KeyRange,
   type KeyValueHash,
   type LiveUsage,
-  type RangeQuery,
+  type KeySpan,
   type Revisions,
   type TxnChanges,
   type ValueListener,
@@ -24,12 +33,20 @@ import type { MvccStoreOptions } from "./store-options.js";
 import { hashKv } from "./hash-kv.js";
 import { hashStore } from "./hash-store.js";
 import { attachedKeyChunks } from "./index-checkpoint.js";
-import { readIndexed } from "./indexed-record.js";
+import type { FoundRecords } from "./found-records.js";
+import { arenaChunkShift, arenaUnitMask } from "./key-index-arena.js";
+import { KeptRuns } from "./kept-runs.js";
 import { imageOf } from "./key-index-image.js";
 import { cursorEnd, cursorItem, cursorMore, KeyIndex, KeyIndexCursor } from "./key-index.js";
-import { keyValueOverheadMax, writeKeyOnly, writeRevisions, writeValueAndLease } from "./key-value.js";
+import {
+  keyValueBytes,
+  keyValueOverheadMax,
+  leaseBytesMax,
+  writeKeyOnly,
+  writeRevisions,
+  writeValueAndLease,
+} from "./key-value.js";
 import { RangeScan } from "./range-scan.js";
-import { ShortScan } from "./short-scan.js";
 import { listChildren, type ChildrenPage, type KeyInterval } from "./prefix-children.js";
 import { readRevisions, restoreFrom, restoreIndex } from "./restore.js";
 
@@ -86,8 +103,13 @@ export class MvccStore implements Revisions {
   #compactRevision = -1;
   /** Scheduled compactions in revision order. The first may be in progress. */
   readonly #compactions: ScheduledCompaction[] = [];
+  #runningCompaction: Compaction | undefined;
+  /** The records that the last compaction of this key index kept. */
+  #kept = new KeptRuns(-1);
   #inTxn = false;
   #epoch = 0;
+  /** Holds the record that `readFoundKey` has built. */
+  #keyRecord = new Uint8Array(1024);
 
   /** Hashes computed by compactions. HashKV looks here first. */
   readonly compactionHashes = new CompactionHashes();
@@ -121,8 +143,7 @@ export class MvccStore implements Revisions {
 
   /**
    * Takes over the state of `other`, which was built from a snapshot of a later point in the same history. The backend
-   * must already have switched to that snapshot. Ranges in progress continue unless their revision is compacted in the
-   * snapshot. Compactions and hashes restart.
+   * must already have switched to that snapshot. Ranges, compactions and hashes in progress must restart.
    */
   adopt(other: MvccStore): void {
     assert(!this.#inTxn, "mvcc: snapshot installed during a write transaction");
@@ -130,6 +151,8 @@ export class MvccStore implements Revisions {
     this.#currentRevision = other.#currentRevision;
     this.#compactRevision = other.#compactRevision;
     this.#compactions.splice(0, Infinity, ...other.#compactions);
+    this.#runningCompaction = undefined;
+    this.#kept = other.#kept;
     this.#epoch++;
   }
 
@@ -166,8 +189,8 @@ export class MvccStore implements Revisions {
     return this.#index.tree.liveBytes;
   }
 
-  /** Returns the number of keys that currently exist in the query's range. */
-  liveKeysIn({ bytes, keyStart, keyEnd, endStart, endEnd }: RangeQuery): number {
+  /** Returns the number of keys that currently exist in a range. */
+  liveKeysIn({ bytes, keyStart, keyEnd, endStart, endEnd }: KeySpan): number {
     return this.#index.liveBetween(bytes, keyStart, keyEnd, endStart, endEnd);
   }
 
@@ -183,20 +206,24 @@ export class MvccStore implements Revisions {
     return { keys: this.#index.liveBetween(...range), bytes: this.#index.liveBytesBetween(...range) };
   }
 
-  /** Estimates the disk space that deleting `ranges` would take. `pause` is awaited between time slices. */
-  async tombstoneBytes(ranges: readonly KeyRange[], pause: () => Promise<void>): Promise<number> {
+  /** Measures what deleting `ranges` now would take. `pause` is awaited between time slices. */
+  async measureDelete(ranges: readonly KeyRange[], pause: () => Promise<void>): Promise<DeleteSizes> {
     const cursor = new KeyIndexCursor(this.#index);
-    let [bytes, steps] = [0, 0];
+    const sizes = { tombstoneBytes: 0, previousBytes: 0 };
+    let steps = 0;
     for (const { key, rangeEnd } of ranges) {
       cursor.seek(key, 0, key.length, rangeEnd, 0, rangeEnd.length, Infinity);
       for (let state = cursor.next(1); state !== cursorEnd; state = cursor.next(1)) {
-        if (state === cursorItem) bytes += tombstoneBytesOf(cursor.keyEnd - cursor.keyStart);
+        if (state === cursorItem) {
+          sizes.tombstoneBytes += tombstoneBytesOf(cursor.keyEnd - cursor.keyStart);
+          sizes.previousBytes += this.foundBytesMax(cursor.keyEnd - cursor.keyStart);
+        }
         if (++steps % visitMax !== 0) continue;
         cursor.pause();
         await pause();
       }
     }
-    return bytes;
+    return sizes;
   }
 
   /** See `KeyTree.keyAtLiveByte`. */
@@ -262,7 +289,7 @@ export class MvccStore implements Revisions {
 
   /**
    * Deletes the keys that the transaction sees in a range, in key order, and returns how many. The range end is as in
-   * `RangeQuery`. If the previous values are needed, read them first with a `RangeScan` at `visibleRevision`.
+   * `RangeQuery`. If the previous values are needed, find them first with a `RangeScan` at `visibleRevision`.
    */
   deleteRange(bytes: Uint8Array, keyStart: number, keyEnd: number, endStart: number, endEnd: number): number {
     this.beginDeleteRange(bytes, keyStart, keyEnd, endStart, endEnd);
@@ -354,10 +381,11 @@ export class MvccStore implements Revisions {
     return RevisionStatus.Ok;
   }
 
-  /** Starts the physical work of the oldest scheduled compaction. Returns undefined if there is none. */
+  /** Starts or continues the physical work of the oldest scheduled compaction. Returns undefined if there is none. */
   beginCompaction(): Compaction | undefined {
     const scheduled = this.#compactions[0];
-    return scheduled === undefined ? undefined : new Compaction(this.#options, this.#index, scheduled);
+    if (scheduled === undefined) return undefined;
+    return (this.#runningCompaction ??= new Compaction(this.#options, this.#index, scheduled, this.#kept));
   }
 
   /**
@@ -372,6 +400,8 @@ export class MvccStore implements Revisions {
     }
     const hash = compaction.finish();
     this.#compactions.shift();
+    this.#runningCompaction = undefined;
+    this.#kept = compaction.kept;
     if (compaction.scheduled.isHashValid) this.compactionHashes.store(hash);
     return hash;
   }
@@ -403,6 +433,12 @@ export class MvccStore implements Revisions {
     return this.#index.version;
   }
 
+  /** Returns the maximum size of the record that `findKey` has found, as a field of a response. */
+  foundBytesMax(keyBytes: number): number {
+    const { readValueBytes, createMain, modMain, version } = this.#index.records;
+    return keyValueBytes(keyBytes, readValueBytes, createMain, modMain, version) + leaseBytesMax;
+  }
+
   /**
    * Looks up a key at `revision` (≤ 0 for the latest visible one) and returns whether it exists. If so, sets the
    * `found…` getters and points `into` at the marshaled mvccpb.KeyValue, until the next store or backend call.
@@ -416,6 +452,18 @@ export class MvccStore implements Revisions {
   /** Points `into` at the put record of a revision obtained from the index, until the next store or backend call. */
   readRevision(main: number, sub: number, into: RecordView): void {
     readIndexed(this.#backend, main, sub, into);
+  }
+
+  /** Like `readRevision`, but builds the record from the index alone, without its value and, as in etcd, its lease. */
+  readFoundKey(found: FoundRecords, row: number, into: RecordView): void {
+    const { arena, records } = this.#index;
+    const [ref, length] = [records.keyRef(found.key(row)), records.keyLength(found.key(row))];
+    const start = (ref & arenaUnitMask) << 2;
+    if (length + keyValueOverheadMax > this.#keyRecord.length) this.#keyRecord = new Uint8Array(2 * length);
+    into.bytes = this.#keyRecord;
+    into.start = 0;
+    const at = writeKeyOnly(into.bytes, 0, arena.chunks[ref >>> arenaChunkShift]!, start, start + length);
+    into.end = writeRevisions(into.bytes, at, found.createMain(row), found.modMain(row), found.version(row));
   }
 
   /**
@@ -455,11 +503,7 @@ export class MvccStore implements Revisions {
 
   /** Creates a range scan. It can be reused for many ranges. */
   newRangeScan(): RangeScan {
-    return new RangeScan(this, this.#index, this.#backend);
-  }
-
-  newShortScan(): ShortScan {
-    return new ShortScan(this.#index);
+    return new RangeScan(this, this.#index);
   }
 
   /**

@@ -31,12 +31,10 @@ export class WordList {
   /** Appends bytes, padded with zeros to `words` words. */
   addBytes(source: Uint8Array, start: number, end: number, words = (end - start + 3) >>> 2): void {
     const at = this.allocate(words);
-    let to = at * 4;
-    if (end - start > loopBytesMax) {
-      this.#bytes.set(source.subarray(start, end), to);
-      to += end - start;
-    } else for (let i = start; i < end; i++) this.#bytes[to++] = source[i]!;
-    this.#bytes.fill(0, to, (at + words) * 4);
+    const bytes = this.#bytes;
+    for (let word = (end - start) >>> 2; word < words; word++) this.words[at + word] = 0;
+    if (end - start > loopBytesMax) bytes.set(source.subarray(start, end), at * 4);
+    else for (let i = start, to = at * 4; i < end; i++) bytes[to++] = source[i]!;
   }
 
   #grow(): void {

@@ -3,6 +3,7 @@ import { walBuckets, walStatsNumbers, type WalHandle } from "../../platform/nati
 
 /** Histogram counts per bucket of `walBuckets`, plus one overflow bucket, and sums in seconds. */
 export interface WalStats {
+  /** These times include the write that precedes each sync. */
   readonly fsyncCounts: Float64Array;
   readonly fsyncSeconds: number;
   readonly writeCounts: Float64Array;

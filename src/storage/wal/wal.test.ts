@@ -272,6 +272,16 @@ describe("wal", () => {
     await session.wal.close();
   });
 
+  test("the time of a sync includes its write", async () => {
+    const session = await Session.create({ segmentBytes: 16 << 20 });
+    for (let index = 1; index <= 8; index++) {
+      await appendEach(session, index, index, "x".repeat(1 << 20));
+      const { fsyncSeconds, writeSeconds } = session.wal.stats();
+      assert.ok(fsyncSeconds >= writeSeconds, `${fsyncSeconds} s until durable, but ${writeSeconds} s in writes`);
+    }
+    await session.wal.close();
+  });
+
   test("close writes what was queued", async () => {
     const session = await Session.create();
     for (let index = 1; index <= 300; index++) {
@@ -369,6 +379,20 @@ describe("wal", () => {
     await session.wal.close();
     assert.equal(session.durable, 1);
     assert.equal(session.fatal.length, 1);
+  });
+
+  test("entries are read back while the WAL is being written, with direct and with buffered I/O", async () => {
+    for (const direct of [true, false]) {
+      const session = await Session.create({ dir: join(dir, String(direct)), direct });
+      for (let index = 1; index <= 20; index++) {
+        const text = String(index).repeat(3000);
+        await appendEach(session, index, index, text);
+        const batches = await session.wal.read({ firstIndex: 1, lastIndex: index, term: 1, bytes: 1 << 20 });
+        assert.deepEqual([batches.length, Buffer.from(batches.at(-1)!.dataOf(index)).toString()], [index, text]);
+      }
+      await assert.rejects(session.wal.read({ firstIndex: 1, lastIndex: 1, term: 2, bytes: 1 }));
+      assert.deepEqual(session.fatal, []);
+    }
   });
 
   test("buffered I/O also preserves the entries", async () => {

@@ -49,7 +49,7 @@ export interface WalOptions {
    * Called when all appends numbered `token` or lower are durable. The caller of `append` chooses these numbers. One
    * call may cover many appends.
    */
-  readonly onDurable: (token: number) => void;
+  readonly onDurable?: (token: number) => void;
   /** Called once if writing fails. The member must stop. */
   readonly onFatal: (error: WalError) => void;
   /** Called once at open, with the reason, if the file system rejects direct I/O. */
@@ -108,6 +108,8 @@ export class Wal {
   #durableToken = -1;
   #spaceLow = false;
   #failed = false;
+  /** The caller of `write` that is waiting. */
+  #waiter: { readonly resolve: () => void; readonly reject: (error: WalError) => void } | null = null;
 
   private constructor(options: WalOptions) {
     this.#options = options;
@@ -213,6 +215,17 @@ export class Wal {
     return this.#send(token);
   }
 
+  /**
+   * Makes one append with the next token, and resolves when it is durable. This is for a WAL on which Raft is not running,
+   * so no other append may be in progress. Throws `WalError`.
+   */
+  write(append: (token: number) => void): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#waiter = { resolve, reject };
+      append(this.#lastToken + 1);
+    });
+  }
+
   #send(token: number): number {
     assert(this.#ready, "wal: append before the WAL was replayed");
     if (token < this.#lastToken) fail("wal: token decreased", { token, lastToken: this.#lastToken });
@@ -223,6 +236,23 @@ export class Wal {
   /** Allows entries up to `index` to be removed. Entries after the newest snapshot record are always kept. */
   release(index: number): void {
     this.#opened().release(index);
+  }
+
+  /**
+   * Reads durable entries of one term on another thread, from the first until about `bytes` are reached. Throws
+   * `WalError`, which does not affect writing.
+   */
+  async read(range: { firstIndex: number; lastIndex: number; term: number; bytes: number }): Promise<EntryBatch[]> {
+    const { firstIndex, lastIndex, term, bytes } = range;
+    const records = await withWalErrors(this.#opened().read(firstIndex, lastIndex, term, bytes));
+    const batches: EntryBatch[] = [];
+    readEntries(records, (batch) => batches.push(batch));
+    return batches;
+  }
+
+  /** Size of the segments that are in use and not released. */
+  get heldBytes(): number {
+    return this.#opened().heldBytes();
   }
 
   /** The usual size of a segment. */
@@ -276,7 +306,9 @@ export class Wal {
     if (flags !== 0 || this.#spaceLow) this.#handleFlags(flags);
     if (durable > this.#durableToken) {
       this.#durableToken = durable;
-      this.#options.onDurable(durable);
+      this.#waiter?.resolve();
+      this.#waiter = null;
+      this.#options.onDurable?.(durable);
     }
   }
 
@@ -288,7 +320,9 @@ export class Wal {
     }
     if ((flags & WalFlag.Failed) !== 0 && !this.#failed) {
       this.#failed = true;
-      this.#options.onFatal(walErrorOf(this.#opened().failure() ?? "wal: failed"));
+      const error = walErrorOf(this.#opened().failure() ?? "wal: failed");
+      this.#waiter?.reject(error);
+      this.#options.onFatal(error);
     }
   }
 }

@@ -25,7 +25,9 @@ export function readEnvironment(
     }
     if (name !== undefined && value !== "") trySet(set, name, value!);
     else if (variable.startsWith(`${prefix}_`) && !known.includes(variable))
-      log("warn", "unrecognized environment variable", { "environment-variable": `${variable}=${value}` });
+      log("warn", "unrecognized environment variable", {
+        "environment-variable": `${variable}=${value && "(not shown)"}`,
+      });
   }
 }
 

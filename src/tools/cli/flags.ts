@@ -16,7 +16,7 @@ export class UnknownFlagError extends FlagError {
   }
 }
 
-interface Flag<T> {
+export interface Flag<T> {
   /** Type name shown after the flag's name in the help, such as "string" or "int". Empty for a boolean. */
   readonly type: string;
   readonly usage: string;

@@ -31,6 +31,7 @@ export {
   stringListFlag,
   boolFlag,
   uintFlag,
+  type Flag,
   type Flags,
   type Values,
 } from "./flags.js";

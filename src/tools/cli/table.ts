@@ -1,22 +1,13 @@
 /** Draws tables like Go's tablewriter package, with centered titles and right-aligned values. */
-import { stripVTControlCharacters } from "node:util";
+import { createRequire } from "node:module";
+import type * as StringWidth from "string-width";
 
-/**
- * Returns the width of a string in terminal columns. East Asian characters occupy two; combining marks and color codes
- * occupy none.
- */
+let stringWidth: typeof StringWidth | undefined;
+
+/** Returns the width of a string in terminal columns. Most commands print no table, so the package is loaded late. */
 function widthOf(text: string): number {
-  let width = 0;
-  for (const char of stripVTControlCharacters(text)) {
-    if (/\p{M}/u.test(char)) continue;
-    width +=
-      /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{20000}-\u{3fffd}\p{Emoji_Presentation}]/u.test(
-        char,
-      )
-        ? 2
-        : 1;
-  }
-  return width;
+  stringWidth ??= createRequire(import.meta.url)("string-width") as typeof StringWidth;
+  return stringWidth.default(text);
 }
 
 export function tableText(titles: readonly string[], rows: readonly (readonly string[])[]): string {
@@ -42,7 +33,7 @@ export function shortened(text: string, width: number): string {
     const end = chars.findIndex((char) => (used += widthOf(char)) > widthMax);
     return chars.slice(0, end);
   };
-  const chars = Array.from(text);
+  const chars = Array.from(new Intl.Segmenter().segment(text), ({ segment }) => segment);
   const head = fitting(chars, Math.floor((width - 1) / 2));
   const tail = fitting(chars.reverse(), Math.ceil((width - 1) / 2)).reverse();
   return `${head.join("")}…${tail.join("")}`;

@@ -3,42 +3,39 @@
  * characters. A byte that is not valid UTF-8 is decoded as a lone surrogate in U+DC80…U+DCFF, which valid text never
  * contains, and is encoded back to the same byte. Binary keys and values therefore pass through unchanged.
  */
+import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { quoteBytes, runeLength } from "../../platform/base/index.js";
 
 const escapeBase = 0xdc00;
-/** Matches by code point, so that half of a surrogate pair is not mistaken for an escaped byte. */
-const escaped = /[\udc80-\udcff]+/gu;
+
+// Binary data has an escape at every other byte, so neither function makes a call or a string for each run.
 
 export function textOf(bytes: Uint8Array): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  const text = buffer.toString("utf8");
-  if (!text.includes("\ufffd")) return text;
-  let exact = "";
-  let from = 0;
+  if (isUtf8(buffer)) return buffer.toString("utf8");
+  const units = Buffer.allocUnsafe(2 * buffer.length);
+  let size = 0;
   for (let at = 0; at < buffer.length;) {
     const length = runeLength(buffer, at);
-    if (length > 0) {
-      at += length;
-      continue;
-    }
-    exact += buffer.toString("utf8", from, at) + String.fromCharCode(escapeBase + buffer[at]!);
-    from = ++at;
+    if (length > 1) size += units.write(buffer.toString("utf8", at, at + length), size, "utf16le");
+    else size = units.writeUInt16LE(buffer[at]! + (length === 0 ? escapeBase : 0), size);
+    at += Math.max(length, 1);
   }
-  return exact + buffer.toString("utf8", from);
+  return units.toString("utf16le", 0, size);
 }
 
 export function bytesOf(text: string): Buffer {
+  if (!/\p{Surrogate}/u.test(text)) return Buffer.from(text);
   // `byteLength` counts an escaped byte as three bytes, so the buffer is large enough.
   const bytes = Buffer.allocUnsafe(Buffer.byteLength(text));
   let length = 0;
-  let from = 0;
-  for (const { 0: run, index } of text.matchAll(escaped)) {
-    length += bytes.write(text.slice(from, index), length);
-    for (let i = 0; i < run.length; i++) bytes[length++] = run.charCodeAt(i) - escapeBase;
-    from = index + run.length;
+  for (let at = 0; at < text.length;) {
+    const point = text.codePointAt(at)!;
+    at += point > 0xffff ? 2 : 1;
+    if (point < 0x80 || point >> 7 === (escapeBase + 0x80) >> 7) bytes[length++] = point & 0xff;
+    else length += bytes.write(String.fromCodePoint(point), length);
   }
-  length += bytes.write(text.slice(from), length);
   return bytes.subarray(0, length);
 }
 

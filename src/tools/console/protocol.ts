@@ -16,7 +16,7 @@ export interface Calls {
     request: ValueRequest & { view?: View | undefined; offset?: number | undefined; fold?: boolean },
   ): ValuePage | null;
   /** Returns the exact bytes, for editing or saving them. */
-  source(request: ValueRequest): Source & { modRevision: number };
+  source(request: ValueRequest): Source & { modRevision: number; lease: string | null };
   history(request: { key: string; revision?: number | undefined }): History;
   /** Compares the values at two revisions. Without `from`, the old side is empty. `to` defaults to the latest. */
   diff(request: { key: string; from?: number | undefined; to?: number | undefined; reveal?: boolean }): Diff;
@@ -25,12 +25,14 @@ export interface Calls {
   access(request: object): Access;
   revision(request: object): { revision: number };
   countPrefix(request: { prefix: string }): { keys: number; revision: number };
-  /** `expected` is the key's modification revision, or 0 if it must not exist. */
-  put(request: { key: string; expected: number } & Source): WriteResult;
+  /** `expected` is the key's modification revision, or 0 if it must not exist. An absent key gets `lease`, if that exists. */
+  put(request: { key: string; expected: number; lease?: string | undefined } & Source): WriteResult;
   revert(request: { key: string; expected: number; revision: number }): WriteResult;
   delete(request: { key: string; expected: number }): WriteResult;
+  /** Takes the request of a put, revert or delete whose response was lost. */
+  outcome(request: { key: string; expected: number; revision?: number } & Partial<Source>): Outcome;
   /** Fails with a conflict if any key under the prefix was written after `revision`. */
-  deletePrefix(request: { prefix: string; revision: number }): { ok: boolean; deleted: number };
+  deletePrefix(request: { prefix: string; revision: number }): { ok: boolean; deleted: number; revision: number };
   /**
    * Only previews, unless `previewedAt` is the `revision` that a preview has returned. A plan with `warnings` is
    * applied only if it `isConfirmed`.
@@ -124,6 +126,7 @@ export interface Clients {
     readonly title: string;
     readonly clients: readonly LoadRow[];
     readonly prefixes: readonly LoadRow[];
+    readonly keys: readonly LoadRow[];
   }[];
   readonly certificates: readonly { readonly name: string; readonly address: string; readonly expiresMs: number }[];
   /** The members whose load is unknown, with the reasons. */
@@ -172,6 +175,10 @@ export interface Sizes {
   /** The largest children, and the sum of the others. */
   readonly children: readonly Child[];
   readonly rest: Totals;
+  /** The largest keys at any depth. Empty if all children are keys. */
+  readonly largestKeys: readonly Child[];
+  /** A sentence that accounts for the rest of the database. */
+  readonly remainder: string;
   readonly hasHistory: boolean;
   readonly caveats: readonly string[];
 }
@@ -235,7 +242,7 @@ export interface History {
 }
 
 export interface Diff {
-  /** Each line begins with "+", "-", " " or, between hunks, "@". */
+  /** Each line begins with "+", "-", " " or, for a remark such as the start of a hunk, "@". */
   readonly lines: readonly string[];
   readonly isSecret: boolean;
   readonly note: string | null;
@@ -299,5 +306,14 @@ export type TenantRow =
 export interface WriteResult {
   readonly ok: boolean;
   /** The revision of the write or, after a conflict, the key's modification revision, which is 0 if it is absent. */
+  readonly revision: number;
+  /** The lease with which the value was written or, after a conflict, with which it would be. */
+  readonly lease: string | null;
+}
+
+export interface Outcome {
+  /** An "unchanged" key may still get the write. It never will once another write has "superseded" the expected one. */
+  readonly state: "applied" | "unchanged" | "superseded" | "unknown";
+  /** The revision of an applied write, or else the key's modification revision. It is 0 if the key is absent. */
   readonly revision: number;
 }

@@ -27,6 +27,7 @@ import {
 const resampleMs = 1000;
 /** Maximum number of levels of prefixes to descend. */
 const usageDepthMax = 4;
+const largestKeysMax = 3;
 
 interface CollectOptions {
   readonly client: EtcdClientOptions;
@@ -305,7 +306,9 @@ async function slowWatchersOf(first: MemberState["metrics"], probe: MemberProbe 
 async function dominantPrefixes(reader: UsageReader, deadline: number): Promise<UsageSummary[]> {
   const summaries: UsageSummary[] = [];
   for (let prefix: Uint8Array = new Uint8Array(0); summaries.length < usageDepthMax;) {
-    const result = await observe(reader.summary({ prefix, history: true, serializable: true, deadline }));
+    const result = await observe(
+      reader.summary({ prefix, history: true, largest: largestKeysMax, serializable: true, deadline }),
+    );
     if (result.value === undefined) {
       if (summaries.length === 0) throw new Error(result.error);
       break;

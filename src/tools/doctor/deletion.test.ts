@@ -17,6 +17,7 @@ class Store {
   revision = 1;
   compactRevision = 0;
   requests = 0;
+  readonly values = new Map<string, string>();
   readonly #keys: Lifetime[] = [];
 
   /** Creates the keys in one revision. */
@@ -40,7 +41,7 @@ class Store {
     return this;
   }
 
-  async #range({ key, rangeEnd, revision = 0, limit = 1, keysOnly }: RangeRequestInit): Promise<object> {
+  async #range({ key, rangeEnd, revision = 0, limit = Infinity, keysOnly }: RangeRequestInit): Promise<object> {
     this.requests++;
     if (revision < this.compactRevision) throw new ErrCompacted();
     const [start, end] = [key, rangeEnd].map((bytes) => Buffer.from(bytes ?? []).toString()) as [string, string];
@@ -48,9 +49,11 @@ class Store {
       .filter(({ created, deleted }) => created <= revision && revision < deleted)
       .filter((each) => (end === "" ? each.key === start : each.key >= start && (end === "\0" || each.key < end)))
       .sort((a, b) => (a.key < b.key ? -1 : 1));
-    const kvs = found
-      .slice(0, limit)
-      .map((each) => ({ key: Buffer.from(each.key), lease: keysOnly ? 0n : each.lease }));
+    const kvs = found.slice(0, limit).map((each) => ({
+      key: Buffer.from(each.key),
+      lease: keysOnly ? 0n : each.lease,
+      value: Buffer.from(this.values.get(each.key) ?? "{}"),
+    }));
     return { count: found.length, kvs };
   }
 
@@ -59,9 +62,10 @@ class Store {
     const client = { invoke: (_: unknown, request: RangeRequestInit) => this.#range(request) } as unknown as EtcdClient;
     const options = { revision: this.revision, compactRevision: 0, dbBytes, timeoutMs: Infinity };
     const deletion = await new DeletionSearch(client, options).run();
-    return (deletion?.losses ?? []).map(
+    const losses = (deletion?.losses ?? []).map(
       ({ prefix, before, after }) => `${Buffer.from(prefix).toString()} ${before} ${after}`,
     );
+    return [...(deletion?.namespaces ?? []), ...losses];
   }
 }
 
@@ -112,10 +116,32 @@ test("a deleted namespace is found while events expire or accumulate", async () 
     assert.deepEqual(await store.pass(50).losses(), [" 1561 1201"]);
 });
 
+test("a namespace is found however small it is, while it terminates and after it is gone", async () => {
+  const key = "/registry/namespaces/tiny";
+  const store = kubernetes().put("/registry/namespaces/n*", 20).put(key, 1).pass(3000);
+  assert.deepEqual(await store.losses(), []);
+  store.values.set(
+    key,
+    '{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"tiny","deletionTimestamp":"2027-01-01T00:00:00Z"}}',
+  );
+  assert.deepEqual(await store.losses(), ["tiny"]);
+  assert.deepEqual(await store.delete(key).put("/registry/namespaces/new*", 5).pass(500).losses(), ["tiny"]);
+  store.values.clear();
+  assert.deepEqual(await store.put(key, 1).losses(), []);
+});
+
+test("the cleanup after a load test is not a deletion, and does not hide one", async () => {
+  for (const prefix of ["etcd-ts-bench/", "/etcdctl-check-perf/", "/etcdctl-check-datascale/"]) {
+    const store = new Store().put("/app/*", 200).put(`${prefix}*`, 4000).pass(10).delete(prefix).pass(10);
+    assert.deepEqual(await store.losses(), [], prefix);
+    assert.deepEqual(await store.delete("/app/").losses(), ["/app/ 200 0"], prefix);
+  }
+});
+
 test("the number of requests is bounded, and lower for a large database", async () => {
   const [small, large] = [kubernetes(), kubernetes()];
   await Promise.all([small.losses(), large.losses(2e9)]);
-  assert.deepEqual([small.requests, large.requests], [65, 9]);
+  assert.deepEqual([small.requests, large.requests], [66, 10]);
   const scattered = new Store().put("/users/*/name", 9000).delete("/users/", 200);
   await scattered.losses(2e9);
   assert.ok(scattered.requests < 300, `${scattered.requests}`);

@@ -9,6 +9,7 @@ import type { EtcdClient } from "../../client/index.js";
 import { childPrefixLength, prefixEnd } from "../../platform/base/index.js";
 import { ErrCompacted } from "../../proto/errors/index.js";
 import { kvRpc, type RangeRequestInit, type RangeResponse } from "../../proto/index.js";
+import { findDeletedNamespaces } from "./namespaces.js";
 import type { Deletion, KeyLoss } from "./state.js";
 
 /** A deletion is large if this many keys are gone, and they were this share of one prefix or of all keys. */
@@ -22,6 +23,11 @@ const sampleBudget = { min: 8, max: 64, bytes: 1e9 };
 const fallsMax = 2;
 /** Limits of the search by prefix: the pages for each revision, and the keys that the member visits for all of them. */
 const searchBudget = { pages: 32, keys: 10e6 };
+
+/** The prefixes of `etcdctl check` and etcd-bench, which delete their own keys when they end. */
+const loadTestPrefixes = ["/etcdctl-check-perf/", "/etcdctl-check-datascale/", "etcd-ts-bench/"].map((text) =>
+  Buffer.from(text),
+);
 
 const separator = Buffer.from("/");
 /** As a key, the first of all. As a range end, the end of the key space. */
@@ -43,6 +49,10 @@ interface Sample {
 type Count = Omit<KeyLoss, "prefix">;
 
 const lostOf = ({ before, after }: Count): number => before - after;
+const without = (all: Count, part: Count): Count => ({
+  before: all.before - part.before,
+  after: all.after - part.after,
+});
 const isLarge = (count: Count, shareMin: number): boolean =>
   lostOf(count) >= Math.max(lostKeysMin, shareMin * count.before);
 
@@ -99,8 +109,17 @@ export class DeletionSearch {
     this.#options = options;
   }
 
-  /** Returns null if no large deletion is found. Throws EtcdError. */
+  /** Returns null if neither a large deletion nor that of a Kubernetes namespace is found. Throws EtcdError. */
   async run(): Promise<Deletion | null> {
+    const { revision } = this.#options;
+    const range = (request: RangeRequestInit): Promise<RangeResponse | null> =>
+      this.#range(request).catch(nullIfCompacted);
+    const namespaces = await findDeletedNamespaces(range, revision, sampledRevisions(this.#options));
+    const large = await this.#largeDeletion();
+    return large === null && namespaces.length === 0 ? null : { revision, losses: [], ...large, namespaces };
+  }
+
+  async #largeDeletion(): Promise<Omit<Deletion, "namespaces"> | null> {
     const sample = async (revision: number): Promise<Sample> => ({
       revision,
       keys: await this.#count(zero, zero, revision),
@@ -127,6 +146,7 @@ export class DeletionSearch {
    */
   async #lossesSince(revision: number, all: Count): Promise<KeyLoss[]> {
     const losses: KeyLoss[] = [];
+    for (const prefix of loadTestPrefixes) all = without(all, await this.#compare(prefix, prefixEnd(prefix), revision));
     let start: Buffer | null = zero;
     for (let pages = 0; start !== null && pages < searchBudget.pages && !this.#isExhausted; pages++) {
       const page = await this.#range({ key: start, rangeEnd: zero, revision, limit: lostKeysMin, keysOnly: true });
@@ -134,6 +154,11 @@ export class DeletionSearch {
       if (key === undefined) {
         start = null;
         break;
+      }
+      const loadTest = loadTestPrefixes.find((each) => each.equals(key.subarray(0, each.length)));
+      if (loadTest !== undefined) {
+        start = prefixEnd(loadTest);
+        continue;
       }
       const prefix = prefixOf(key);
       const end = prefixEnd(prefix);
@@ -143,8 +168,7 @@ export class DeletionSearch {
         const count = await this.#compare(prefix.compare(start) > 0 ? prefix : start, end, revision);
         if (isLarge(count, lostShareMin.prefix)) losses.push({ prefix, ...count });
       } else {
-        const leased = await this.#compare(start, end, revision);
-        all = { before: all.before - leased.before, after: all.after - leased.after };
+        all = without(all, await this.#compare(start, end, revision));
       }
       start = end.equals(zero) ? null : end;
     }

@@ -49,7 +49,7 @@ function resultOf(check: string, members: MemberState[], more: Partial<ClusterSt
     deletion: { value: null },
     ...more,
   };
-  return diagnose(state, { heartbeatMs: 100, electionMs: 1000 }).find(({ name }) => name === check)!;
+  return diagnose(state, { heartbeatMs: 0, electionMs: 0 }).find(({ name }) => name === check)!;
 }
 
 const findingsOf = (...args: Parameters<typeof resultOf>): readonly Finding[] => resultOf(...args).findings;
@@ -85,7 +85,7 @@ test("without a quorum, the advice preserves the data of the surviving members",
   assert.match(fixFor(leaderless(1)), /continue from an intact member.*Restore a backup only if/);
   assert.match(
     fixFor(member(1, {}, { etcd_divergence_detected: 1 })),
-    /^First copy the data directory.* Delete nothing yet.*--force-new-cluster-keep-wal/,
+    /^First copy the data directory.* Delete nothing yet.*--force-new-cluster/,
   );
 });
 
@@ -126,6 +126,42 @@ test("slow round trips in one direction are a pause, and in both a slow network"
   };
   assert.deepEqual(findingsOf("peer-latency", [trips(1, 0), trips(2, 4)]), []);
   assert.match(findingsOf("peer-latency", [trips(1, 0), trips(2, 0)])[0]!.fix, /--heartbeat-interval=200`/);
+});
+
+test("latencies are compared with the members' own timing, and an assumed one is named", () => {
+  const bucket = (le: string): string => `etcd_disk_wal_fsync_duration_seconds_bucket{le="${le}"}`;
+  const syncs = { [bucket("0.128")]: 0, [bucket("0.256")]: 9, [bucket("0.512")]: 9, [bucket("+Inf")]: 9 };
+  const tuned = { 'etcd_ts_raft_settings_info{election_timeout="5000",heartbeat_interval="500"}': 1 };
+  assert.deepEqual(findingsOf("disk-latency", [member(1, {}, { ...syncs, ...tuned })]), []);
+  const [{ evidence, fix }] = findingsOf("disk-latency", [member(1, {}, syncs)]) as [Finding];
+  assert.match(evidence.at(-1)!, /doctor assumes a heartbeat interval of 100 ms .* for m1$/);
+  assert.match(fix, /If it differs, run doctor again.*If it is right, restart/);
+});
+
+test("a disk gets the verdict of disk-check", () => {
+  const resultFor = (bound: number): CheckResult => {
+    const buckets = [0.001, 0.008, 0.016, 0.032, "+Inf"].map((le): [string, number] => [
+      `etcd_disk_wal_fsync_duration_seconds_bucket{le="${le}"}`,
+      Number(le) < bound ? 0 : 1000,
+    ]);
+    const metrics = { ...Object.fromEntries(buckets), etcd_disk_wal_fsync_duration_seconds_count: 1000 };
+    return resultOf("disk-latency", [member(1, {}, metrics)]);
+  };
+  assert.match(resultFor(0.001).reasons[0]!, /^fast/);
+  assert.match(resultFor(0.008).reasons[0]!, /^adequate/);
+  assert.match(headlines(resultFor(0.032).findings)[0]!, /^info: A disk is slow/);
+});
+
+test("a key index is reported before it is full", () => {
+  const severitiesAt = (bytes: number): string[] => {
+    const metrics = {
+      etcd_key_index_bytes: bytes,
+      etcd_key_index_limit_bytes: 100,
+      etcd_key_index_full: Number(bytes >= 100),
+    };
+    return findingsOf("quota", [member(1, {}, metrics)]).map(({ severity }) => severity);
+  };
+  assert.deepEqual([79, 80, 100].map(severitiesAt), [[], ["warning"], ["critical"]]);
 });
 
 test("a backup is not reported as missing while no leader responds", () => {
@@ -221,7 +257,7 @@ test("advice that discards anything begins with a snapshot, and says what is los
     [findingsOf("consistency", diverged), /cannot rejoin with its data/, /loses every write that this member does not/],
     [
       findingsOf("quorum", [leaderless(1), silent(2), silent(3)], { hasQuorum: { value: false } }),
-      /keep-wal\. That removes all other members/,
+      /new-cluster`\. That removes all other members/,
       /A restore loses every write/,
     ],
   ];
@@ -239,7 +275,7 @@ test("the snapshot is from a member that serves, and does not overwrite the one 
 
 test("after a large deletion, no advice leads with a compaction", () => {
   const losses = [{ prefix: Buffer.from("/config/"), before: 900, after: 2 }];
-  const more = { deletion: { value: { revision: 7, losses } }, usage: unknown };
+  const more = { deletion: { value: { revision: 7, namespaces: [], losses } }, usage: unknown };
   const [finding] = findingsOf("deletions", [full()], more);
   assert.deepEqual([finding!.severity, ...finding!.evidence], ["info", "/config/: 900 keys at revision 7, and 2 now"]);
   assert.match(finding!.fix, new RegExp(`${snapshotFirst.source}.*\`etcdctl revert /config/ --list-deletions\``));

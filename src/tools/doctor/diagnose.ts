@@ -1,5 +1,5 @@
 /** The table of checks, and the rule that turns the notes of each into its result. */
-import { Notes, type Check, type Finding, type Settings } from "./checks/check.js";
+import { Notes, type Check, type Finding } from "./checks/check.js";
 import { leases, watchers } from "./checks/clients.js";
 import { consistency, failureTolerance, lag, leaderChanges, quorum, versions } from "./checks/consensus.js";
 import { diskLatency, peerLatency } from "./checks/latency.js";
@@ -7,6 +7,7 @@ import { certificates, ports } from "./checks/security.js";
 import { backups, compaction, deletions, freeSpace, prefixes, quota } from "./checks/storage.js";
 import { withSafeguards } from "./safeguards.js";
 import type { ClusterState } from "./state.js";
+import { timingOf, type GivenTiming } from "./timing.js";
 
 const checks: Readonly<Record<string, Check>> = {
   quorum,
@@ -44,10 +45,11 @@ export interface CheckResult {
 }
 
 /** Runs all checks. */
-export function diagnose(state: ClusterState, settings: Settings): CheckResult[] {
+export function diagnose(state: ClusterState, given: GivenTiming): CheckResult[] {
+  const timing = timingOf(state, given);
   return Object.entries(checks).map(([name, check]): CheckResult => {
     const notes = new Notes();
-    check(state, notes, settings);
+    check(state, notes, timing);
     const { gaps, pending, inapplicable } = notes;
     const findings = notes.findings.map((finding) => withSafeguards(finding, state));
     if (findings.length > 0) return { name, status: "findings", findings, reasons: gaps };

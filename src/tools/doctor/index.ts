@@ -10,7 +10,7 @@
  * Advice that discards data begins with a snapshot, and says what is lost (safeguards.ts).
  *
  *   const state = await collectState({ client: { endpoints, tls, user }, timeoutMs: 5000 });
- *   const results = diagnose(state, { heartbeatMs: 100, electionMs: 1000 });
+ *   const results = diagnose(state, { heartbeatMs: 0, electionMs: 0 }); // with the members' own timing
  *
  *   // For frequent refreshes, omit the steps that read the whole database.
  *   await collectState({ client, timeoutMs: 2000, hashes: false, prefixes: false, deletions: false });
@@ -33,5 +33,7 @@ export {
   withdrawalOf,
   type ClusterState,
 } from "./state.js";
+export { timingOf } from "./timing.js";
 export { loadTables, type LoadRow } from "./load.js";
 export { MemberProbe, urlOf } from "./member-probe.js";
+export { timingSteps } from "./checks/timing-advice.js";

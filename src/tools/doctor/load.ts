@@ -1,6 +1,6 @@
 /** Combines the members' load reports, for doctor, top and the console. All names in the result are escaped. */
 import { bytesText } from "../../platform/base/index.js";
-import type { LoadClient, LoadResponse } from "../../proto/index.js";
+import type { LoadClient, LoadPrefix, LoadResponse } from "../../proto/index.js";
 import { printable, textOf } from "../cli/index.js";
 
 const titles = {
@@ -13,6 +13,9 @@ const titles = {
   "watches-created": "new watches/s",
   "leased-puts": "leased puts/s",
 };
+/** Share of a measure below which a key is not named. Under an even load, the samples would name arbitrary keys. */
+const keyShareMin = 0.05;
+
 export type Measure = keyof typeof titles;
 
 export interface LoadRow {
@@ -31,6 +34,7 @@ interface LoadTable {
   /** The heaviest first. */
   readonly clients: readonly LoadRow[];
   readonly prefixes: readonly LoadRow[];
+  readonly keys: readonly LoadRow[];
 }
 
 /** Returns a table for each measure that has any load. */
@@ -45,6 +49,7 @@ export function loadTable(reports: readonly LoadResponse[], measure: Measure): L
   const isRate = title.endsWith("/s");
   const clients = new Map<string, LoadClient[]>();
   const prefixes = new Map<string, number>();
+  const keys = new Map<string, number>();
   let total = 0;
   // Several endpoints may lead to one member.
   for (const { rankings, windowMs } of new Map(reports.map((each) => [each.header?.memberId, each])).values()) {
@@ -56,10 +61,12 @@ export function loadTable(reports: readonly LoadResponse[], measure: Measure): L
       const key = clientName({ ...client, port: "" });
       clients.set(key, [...(clients.get(key) ?? []), { ...client, amount: scale * client.amount }]);
     }
-    for (const { prefix, amount } of ranking.prefixes) {
-      const key = printable(textOf(prefix)) || "(no prefix)";
-      prefixes.set(key, (prefixes.get(key) ?? 0) + scale * amount);
-    }
+    const addTo = (sums: Map<string, number>, { prefix, amount }: LoadPrefix): void => {
+      const name = printable(textOf(prefix)) || "(no prefix)";
+      sums.set(name, (sums.get(name) ?? 0) + scale * amount);
+    };
+    for (const each of ranking.prefixes) addTo(prefixes, each);
+    for (const each of ranking.keys) addTo(keys, each);
   }
   const rowOf = (name: string, amount: number, prefix = ""): LoadRow => {
     const amountText = measure.startsWith("bytes")
@@ -77,11 +84,13 @@ export function loadTable(reports: readonly LoadResponse[], measure: Measure): L
       printable(textOf(largest.prefix)),
     );
   });
+  const rowsOf = (sums: Map<string, number>): LoadRow[] => [...sums].map((pair) => rowOf(...pair)).sort(byAmount);
   return {
     measure,
     title,
     clients: clientRows.sort(byAmount),
-    prefixes: [...prefixes].map((pair) => rowOf(...pair)).sort(byAmount),
+    prefixes: rowsOf(prefixes),
+    keys: rowsOf(keys).filter(({ share }) => share >= keyShareMin),
   };
 }
 

@@ -2,6 +2,7 @@
  * Adds the precautions to advice that discards data or interrupts members. `diagnose` passes every finding through
  * here, so a check only names the steps, and cannot omit their precautions.
  */
+import { shellWord } from "../../platform/base/index.js";
 import { namesOf, type Finding } from "./checks/check.js";
 import { missingSpareVoters } from "./checks/consensus.js";
 import { listDeletionsCommand, raiseQuotaStep } from "./checks/space-advice.js";
@@ -40,7 +41,7 @@ function snapshotStep(state: ClusterState): string {
     oldest === undefined
       ? new Date(state.nowMs).toISOString().replace(/[-:]|\.\d+/g, "")
       : `${Math.max(0, oldest)}-${newest}`;
-  return `First save a snapshot, outside the members' volumes: \`etcdctl snapshot save snapshot-${name}.db --endpoints=${source.endpoint}\`.`;
+  return `First save a snapshot, outside the members' volumes: \`etcdctl snapshot save snapshot-${name}.db --endpoints=${shellWord(source.endpoint)}\`.`;
 }
 
 function deletionCaution(state: ClusterState): string {
@@ -51,7 +52,7 @@ function deletionCaution(state: ClusterState): string {
   const disarm = state.alarms.some(({ type }) => type === "NOSPACE") ? ", and then disarm the alarm" : "";
   const room = state.usage === null ? "" : ` To make room for that, ${raiseQuotaStep(state)}${disarm}.`;
   return (
-    `Do not compact yet: many keys were deleted recently, as ${listDeletionsCommand(deletion)} shows. ` +
+    `Do not compact yet: ${deletion.losses.length > 0 ? "many keys were" : "a namespace was"} deleted recently, as ${listDeletionsCommand(deletion)} shows. ` +
     `If that was an accident, undo it first.${room} Continue only if the deleted keys are not needed.`
   );
 }

@@ -91,10 +91,12 @@ export interface KeyLoss {
 }
 
 export interface Deletion {
-  /** A revision at which the keys still existed. It may be long before their deletion. */
+  /** A revision at which the keys of `losses` still existed. It may be long before their deletion. */
   readonly revision: number;
-  /** The largest first. Never empty. */
+  /** The largest first. Empty only if there are `namespaces`. */
   readonly losses: readonly KeyLoss[];
+  /** The Kubernetes namespaces that are gone or being deleted, the most recent first. */
+  readonly namespaces: readonly string[];
 }
 
 export interface ClusterState {

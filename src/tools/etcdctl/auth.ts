@@ -7,6 +7,7 @@ import {
   bytesOf,
   command,
   print,
+  printError,
   readLineOrRest,
   stringFlag,
   textOf,
@@ -115,21 +116,34 @@ export const authCommand = command({
 // user
 
 const userAddFlags = {
-  interactive: boolFlag("Prompt for the password twice. If false, take the first word of standard input", true),
+  interactive: boolFlag("Prompt for the password twice. If false, read it, as one word, from standard input", true),
   "new-user-password": stringFlag("Password of the user. Other local users can see it in the process list"),
   "no-password": boolFlag(
     "Set no password, so that the user can log in only with a client certificate that has its name as the CN",
   ),
 };
 
-/** Reads a new password: interactively with confirmation, or as the first word of standard input. */
+/** Reads a new password: interactively with confirmation, or from standard input. */
 function readNewPassword(name: string, isInteractive: boolean): string {
-  if (!isInteractive) return readLineOrRest().trim().split(/\s/)[0]!;
+  if (!isInteractive) {
+    const line = readLineOrRest().trim();
+    // etcd takes the first word. Taking the whole line instead would lock out scripts that log in with that word.
+    if (/\s/.test(line))
+      throw badArguments("a password on standard input must be one word; enter others at the prompt");
+    return line;
+  }
   const password = promptPassword(`Password of ${name}: `);
   if (password === "") throw badArguments("empty password");
   if (promptPassword(`Type password of ${name} again for confirmation: `) !== password)
     throw badArguments("given passwords are different");
   return password;
+}
+
+function warnIfEmpty(name: string, password: string): void {
+  if (password === "")
+    printError(
+      `Warning: the password is empty, so etcd-ts rejects logins as ${name}, but etcd may accept them from anyone\n`,
+    );
 }
 
 function parseNewUser(given: string, flags: Values<typeof userAddFlags>): { name: string; password: string } {
@@ -149,6 +163,7 @@ const userAddCommand = command({
     requireArgCount(invocation.args, 1, "user add command requires user name as its argument");
     const { name, password } = parseNewUser(invocation.args[0]!, invocation.flags);
     const options = { noPassword: invocation.flags["no-password"] };
+    if (!options.noPassword) warnIfEmpty(name, password);
     await callAndPrint(invocation, authRpc.UserAdd, { name, password, options }, () => `User ${name} created\n`);
   },
 });
@@ -208,12 +223,13 @@ const userPasswordCommand = command({
   use: "passwd <user name>",
   short: "Sets a user's password",
   flags: {
-    interactive: boolFlag("Prompt for the password twice. If false, take the first word of standard input", true),
+    interactive: boolFlag("Prompt for the password twice. If false, read it, as one word, from standard input", true),
   },
   run: async (invocation) => {
     requireArgCount(invocation.args, 1, "user passwd command requires user name as its argument");
     const name = invocation.args[0]!;
     const password = readNewPassword(name, invocation.flags.interactive);
+    warnIfEmpty(name, password);
     await callAndPrint(invocation, authRpc.UserChangePassword, { name, password }, () => "Password updated\n");
   },
 });

@@ -1,5 +1,5 @@
 /** etcdctl check perf and check datascale: test whether a cluster can sustain a load. Both write to the cluster. */
-import { quoteText } from "../../platform/base/index.js";
+import { quoteText, shellWord } from "../../platform/base/index.js";
 import { clientText, fetchMetrics, type EtcdClient, type Metrics } from "../../client/index.js";
 import { command, CommandError, ExitCode, print, printError, stringFlag, boolFlag } from "../cli/index.js";
 import type { Invocation, Flags } from "../cli/index.js";
@@ -53,7 +53,7 @@ const prefixRange = (prefix: string): ReturnType<typeof keyRange> =>
 async function requireEmptyPrefix(client: EtcdClient, prefix: string, quote: string): Promise<void> {
   const { kvs } = await orFail(client.invoke(kvRpc.Range, { ...prefixRange(prefix), limit: 1 }));
   if (kvs.length === 0) return;
-  const advice = `Delete with ${quote}etcdctl del --prefix ${prefix}${quote} first`;
+  const advice = `Delete with ${quote}etcdctl del --prefix ${shellWord(prefix)}${quote} first`;
   throw new CommandError(ExitCode.InvalidInput, `prefix ${quoteText(prefix)} has keys. ${advice}`);
 }
 

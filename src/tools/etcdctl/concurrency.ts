@@ -11,10 +11,10 @@ import type { Environment } from "../../platform/base/index.js";
 import { clientText, LeaseSession, Watch, type EtcdClient } from "../../client/index.js";
 import { badArguments, bytesOf, command, CommandError, ExitCode, intFlag, textOf, boolFlag } from "../cli/index.js";
 import { ErrElectionSessionExpired, ErrMutexSessionExpired, EtcdError } from "../../proto/errors/index.js";
-import { emptyBytes, kvRpc, leaseRpc } from "../../proto/index.js";
+import { emptyBytes, EventType, kvRpc, leaseRpc } from "../../proto/index.js";
 import type { Display } from "./display.js";
 import { formatRange, showKeys } from "./get.js";
-import { runProgram } from "./program.js";
+import { lockLost, runLockedProgram } from "./locked-program.js";
 import { Session } from "./session.js";
 
 const electionTtl = 60;
@@ -35,8 +35,8 @@ interface Holder {
   readonly key: Uint8Array;
   /** The cluster's revision at the moment of acquisition. */
   readonly revision: number;
-  release(): Promise<unknown>;
-  /** Prints the key, and releases it on an interrupt. The texts are the errors if the key or the lease is lost. */
+  readonly lease: LeaseSession;
+  /** Prints the key, and releases it on an interrupt. The texts are the errors for a loss before and after printing. */
   hold(display: Display, texts: { readonly keyLost: string; readonly leaseLost: string }): Promise<void>;
 }
 
@@ -64,10 +64,12 @@ async function acquire(etcd: EtcdClient, name: Uint8Array, value: Uint8Array, tt
     const response = await client.range({ key });
     if (response.kvs.length === 0) throw new CommandError(ExitCode.Error, keyLost);
     showKeys(display, formatRange(response));
-    if ((await Promise.race([stop, lease.ended])) !== "interrupted") throw new CommandError(ExitCode.Error, leaseLost);
+    const watch = new Watch(etcd, { key, startRevision: (response.header?.revision ?? 0) + 1 }, { needsLeader: false });
+    const end = await Promise.race([stop, lease.ended, deletionIn(watch)]).finally(() => watch.cancel());
+    if (end !== "interrupted") throw new CommandError(ExitCode.Error, leaseLost);
     await release();
   };
-  return { key, revision: own.header?.revision ?? 0, release, hold };
+  return { key, revision: own.header?.revision ?? 0, lease, hold };
 }
 
 const interrupts = ["SIGINT", "SIGTERM"] as const;
@@ -89,17 +91,36 @@ async function withCommandErrors<T>(body: () => Promise<T>): Promise<T> {
   }
 }
 
+/** Resolves when a watched key is deleted. If the watch fails, it never does, and only the lease tells of a loss. */
+function deletionIn(watch: Watch): Promise<void> {
+  return new Promise((resolve) => {
+    const read = async (): Promise<void> => {
+      for await (const { events } of watch.responses())
+        if (events.some(({ type }) => type === EventType.DELETE)) resolve();
+    };
+    read().catch(() => {});
+  });
+}
+
 /**
  * Runs a program while holding the lock, then releases the lock. If the program failed, the command exits with its
  * code.
  */
-async function runLocked(program: readonly string[], holder: Holder, environment: Environment): Promise<void> {
-  const lockVariables = { ETCD_LOCK_KEY: textOf(holder.key), ETCD_LOCK_REV: String(holder.revision) };
-  // An exit would let the lock expire while the program still runs.
+async function runLocked(
+  client: EtcdClient,
+  program: readonly string[],
+  { key, revision, lease }: Holder,
+  callerEnvironment: Environment,
+): Promise<void> {
+  const environment = { ETCD_LOCK_KEY: textOf(key), ETCD_LOCK_REV: String(revision), ...callerEnvironment };
+  // The program decides whether a signal ends it, and holds the lock until then.
   for (const signal of interrupts) process.on(signal, () => {});
-  const failure = await runProgram(program, { ...lockVariables, ...environment });
-  await holder.release();
+  const watch = new Watch(client, { key, startRevision: revision + 1 }, { needsLeader: false });
+  const running = runLockedProgram(program, { lease, deleted: deletionIn(watch), environment });
+  const failure = await running.finally(() => watch.cancel());
+  const { deleted } = await client.invoke(kvRpc.DeleteRange, { key });
   if (failure !== null) throw new CommandError(failure.code, failure.text);
+  if (deleted === 0) throw lockLost("its key was deleted before the program had finished");
 }
 
 export const lockCommand = command({
@@ -109,7 +130,10 @@ export const lockCommand = command({
 
 Without a program, it prints the key that represents the lock. A program gets that key in ETCD_LOCK_KEY and the
 revision at which the lock was acquired in ETCD_LOCK_REV, and etcdctl exits with the program's exit code.
-The program keeps running if the lock is lost.`,
+
+If the lease cannot be renewed or etcdctl is killed, the program and the processes that it has started get SIGTERM,
+and then SIGKILL before the lease can expire. If the key is deleted or the lease is revoked, they get SIGKILL at once.
+After a lost lock, etcdctl exits with 5.`,
   examples: {
     "Run a job on one host at a time":
       "etcdctl lock locks/report -- sh -c 'echo \"locked at revision $ETCD_LOCK_REV\"'",
@@ -124,7 +148,7 @@ The program keeps running if the lock is lost.`,
     const ttl = invocation.flags.ttl > 0 ? invocation.flags.ttl : electionTtl;
     await withCommandErrors(async () => {
       const holder = await acquire(client, bytesOf(name), emptyBytes, ttl);
-      if (program.length > 0) await runLocked(program, holder, invocation.environment);
+      if (program.length > 0) await runLocked(client, program, holder, invocation.environment);
       else await holder.hold(session.display, { keyLost: "lock lost on init", leaseLost: "session expired" });
     });
   },

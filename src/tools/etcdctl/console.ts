@@ -7,13 +7,13 @@ import {
   boolFlag,
   command,
   CommandError,
-  durationFlag,
   ExitCode,
   print,
   printError,
   stringFlag,
   stringListFlag,
 } from "../cli/index.js";
+import { timingFlags } from "./global-flags.js";
 import { readPem, Session } from "./session.js";
 
 function reject(message: string): never {
@@ -39,15 +39,14 @@ export const consoleCommand = command({
     "link-file": stringFlag("Write the link, which contains the token, to this new file instead of printing it"),
     "allow-writes": boolFlag("Allow editing, deleting and compacting"),
     separator: stringFlag("Text that separates the segments of a key", "/"),
-    "heartbeat-interval": durationFlag("The members' --heartbeat-interval, to compare latencies with", 100, "100ms"),
-    "election-timeout": durationFlag("The members' --election-timeout, to compare latencies with", 1000, "1s"),
+    ...timingFlags,
   },
   run: async (invocation) => {
     const { flags, args, cleanups } = invocation;
     const { separator, "heartbeat-interval": heartbeatMs, "election-timeout": electionMs } = flags;
     if (args.length > 0) reject("console takes no arguments");
     if (separator === "") reject("--separator must not be empty");
-    if (heartbeatMs <= 0 || electionMs <= 0) reject("--heartbeat-interval and --election-timeout must be positive");
+    if (heartbeatMs < 0 || electionMs < 0) reject("--heartbeat-interval and --election-timeout must not be negative");
     const [cert, key] = [readPem(flags["listen-cert"]), readPem(flags["listen-key"])];
     if ((cert === undefined) !== (key === undefined)) reject("--listen-cert and --listen-key must be given together");
     const listen = addressOf(flags.listen);

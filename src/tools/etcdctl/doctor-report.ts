@@ -140,10 +140,10 @@ function jsonOf(state: ClusterState, checks: readonly CheckResult[], verdict: Ve
   return `${JSON.stringify({ verdict, members, checks, load: { tables: loadTables(loadReportsOf(state.members)), unknown: loadGapsOf(state.members) } })}\n`;
 }
 
-/** Names the heaviest client and prefix of each kind of load. */
+/** Names the heaviest client, prefix and key of each kind of load. */
 function loadLines({ members }: ClusterState): string[] {
-  const lines = loadTables(loadReportsOf(members)).flatMap(({ title, clients, prefixes }) =>
-    [clients[0], prefixes[0]].flatMap((row, i) =>
+  const lines = loadTables(loadReportsOf(members)).flatMap(({ title, clients, prefixes, keys }) =>
+    [clients[0], prefixes[0], keys[0]].flatMap((row, i) =>
       row === undefined
         ? []
         : `  ${(i === 0 ? title : "").padEnd(15)}${row.amountText.padStart(8)} ${String(Math.round(100 * row.share)).padStart(4)}%  ${row.name}`,
@@ -151,7 +151,7 @@ function loadLines({ members }: ClusterState): string[] {
   );
   return [
     "",
-    "Heaviest clients and prefixes:",
+    "Heaviest clients, prefixes and keys:",
     ...lines,
     ...loadGapsOf(members).map((gap) => `  unknown for ${printable(gap)}`),
   ];

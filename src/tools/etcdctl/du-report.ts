@@ -1,7 +1,15 @@
 /** Reads and prints the result of `etcdctl du`. */
 import { bytesText } from "../../platform/base/index.js";
 import { bytesOf, columnsText, CommandError, ExitCode, print, printable, printError, textOf } from "../cli/index.js";
-import { caveatsOf, sumOf, UsageReader, type Usage, type UsageSummary } from "../usage/index.js";
+import {
+  caveatsOf,
+  remainderText,
+  sumOf,
+  UsageReader,
+  weightOf,
+  type Usage,
+  type UsageSummary,
+} from "../usage/index.js";
 import { base64 } from "./display.js";
 import { orFail, type Session } from "./session.js";
 
@@ -13,6 +21,7 @@ interface DuOptions {
   readonly separator: string;
   readonly depth: number;
   readonly limit: number;
+  readonly keys: number;
   readonly history: boolean;
   readonly serializable: boolean;
 }
@@ -42,9 +51,9 @@ class UsageTree {
 
   /** Adds the rows for the contents of a prefix. */
   async add(prefix: Uint8Array, depth: number): Promise<void> {
-    const { separator, history, serializable, limit } = this.#options;
+    const { separator, history, serializable, limit, keys } = this.#options;
     const query = { prefix, separator: bytesOf(separator), history, serializable, deadline: this.#deadline };
-    const summary = await this.#reader.summary(query);
+    const summary = await this.#reader.summary({ ...query, largest: depth === 1 && history ? keys : 0 });
     this.summaries.push(summary);
     const shown = summary.children.slice(0, limit || Infinity);
     for (const child of shown) {
@@ -70,19 +79,23 @@ export async function showUsage(session: Session, options: DuOptions): Promise<v
   // The first call to an etcd member is expected to fail, so failures are not logged.
   const client = await session.connect(session.endpoints, session.security, { onFailure: undefined });
   const deadline = session.isTimeoutGiven ? session.deadline : performance.now() + timeoutMsDefault;
-  const tree = new UsageTree(new UsageReader(client), options, deadline);
-  await orFail(tree.add(bytesOf(options.prefix), 1));
+  const [reader, prefix] = [new UsageReader(client), bytesOf(options.prefix)];
+  const tree = new UsageTree(reader, options, deadline);
+  await orFail(tree.add(prefix, 1));
+  const inUseBytes = await reader.inUseBytes({ deadline });
   const isPartial = tree.isCutShort || tree.summaries.some((summary) => summary.isPartial);
   const caveats = [...new Set(tree.summaries.flatMap(caveatsOf))];
   if (tree.isCutShort) caveats.push("The time limit was reached, so the lower levels of some prefixes are missing.");
   const [top] = tree.summaries as [UsageSummary];
-  print(format === "json" ? jsonOf(top, tree.rows, { isPartial, caveats }) : textTable(top, tree.rows));
+  const remainderBytes = inUseBytes && inUseBytes - weightOf(top.total);
+  if (format === "json") print(jsonOf(top, tree.rows, { isPartial, caveats, inUseBytes, remainderBytes }));
+  else print([...textTables(top, tree.rows), `${remainderText(top, prefix, inUseBytes)}\n`].join("\n"));
   for (const caveat of caveats) printError(`Note: ${caveat}\n`);
   if (isPartial) throw new CommandError(ExitCode.Incomplete, "");
 }
 
 function jsonOf(
-  { source, revision, hasHistory, isRestricted, isEstimate, total }: UsageSummary,
+  { source, revision, hasHistory, isRestricted, isEstimate, total, largestKeys }: UsageSummary,
   rows: readonly Row[],
   more: object,
 ): string {
@@ -92,15 +105,21 @@ function jsonOf(
     prefix: base64(prefix),
     ...row,
   }));
-  return `${JSON.stringify({ source, revision, hasHistory, isRestricted, isEstimate, ...more, total, rows: listed })}\n`;
+  const keys = largestKeys.map((key) => ({
+    name: printable(textOf(key.name)),
+    key: base64(key.name),
+    ...sumOf([key]),
+  }));
+  return `${JSON.stringify({ source, revision, hasHistory, isRestricted, isEstimate, ...more, total, rows: listed, largestKeys: keys })}\n`;
 }
 
-function textTable({ hasHistory, isEstimate, isPartial, source, total }: UsageSummary, rows: readonly Row[]): string {
+function textTables(summary: UsageSummary, rows: readonly Row[]): string[] {
+  const { hasHistory, isEstimate, isPartial, source, total, largestKeys } = summary;
   const cells = (name: string, { keys, bytes, oldRevisions, oldBytes }: Usage, sign: string): string[] => [
     name,
     String(keys),
     sign + bytesText(bytes),
-    ...(hasHistory ? [String(oldRevisions), (oldBytes > 0 ? "~" : "") + bytesText(oldBytes)] : []),
+    ...(hasHistory ? [String(oldRevisions), bytesText(oldBytes)] : []),
   ];
   const labels = { other: "(other prefixes)", ungrouped: "(keys at this level)" };
   const lines = rows.map((row) => {
@@ -109,5 +128,7 @@ function textTable({ hasHistory, isEstimate, isPartial, source, total }: UsageSu
   });
   const totalSign = isPartial && source === "scan" ? ">" : isEstimate ? "~" : "";
   const titles = ["prefix", "keys", "size", ...(hasHistory ? ["old revisions", "old size"] : [])];
-  return columnsText(titles, [...lines, cells("total", total, totalSign)], Infinity);
+  const prefixes = columnsText(titles, [...lines, cells("total", total, totalSign)], Infinity);
+  const keys = largestKeys.map((key) => cells(printable(textOf(key.name)), key, "").toSpliced(1, 1));
+  return keys.length === 0 ? [prefixes] : [prefixes, columnsText(["largest keys", ...titles.slice(2)], keys, Infinity)];
 }

@@ -4,13 +4,17 @@ import { Session } from "./session.js";
 
 export const duCommand = command({
   use: "du [prefix]",
-  short: "Shows key counts and sizes by prefix",
+  short: "Shows key counts and sizes by prefix, and the largest keys",
   isExtension: true,
   flags: {
     separator: stringFlag("Text that separates the segments of a key", "/"),
     depth: intFlag("Number of levels to show", 1),
     limit: intFlag("Maximum number of prefixes to show under each prefix, or 0 for all", 20),
-    history: boolFlag("Count old revisions and deleted keys, which visits every key in the server's index", true),
+    keys: intFlag("Number of largest keys to show, at most 100", 5),
+    history: boolFlag(
+      "Count old revisions and deleted keys, and find the largest keys, which visits every key in the server's index",
+      true,
+    ),
     consistency: stringFlag("Linearizable(l) or Serializable(s)", "l"),
   },
   run: async (invocation) => {
@@ -22,6 +26,7 @@ export const duCommand = command({
     if (rest.length > 0) reject("du accepts at most one prefix");
     if (flags.separator === "") reject("--separator must not be empty");
     if (flags.depth < 1 || flags.limit < 0) reject("--depth must be positive, and --limit must not be negative");
+    if (flags.keys < 0 || flags.keys > 100) reject("--keys must be between 0 and 100");
     if (consistency !== "l" && consistency !== "s") reject(`unknown consistency flag "${consistency}"`);
     const session = await Session.of(invocation);
     const { showUsage } = await import("./du-report.js");

@@ -32,6 +32,10 @@ export class ExportTally {
     }
   }
 
+  get hasMarkers(): boolean {
+    return this.#starts + this.#ends > 0;
+  }
+
   /** Why the input is incomplete, or null. An input without markers is assumed to be complete. */
   get problem(): string | null {
     if (this.#hasFailed) return "the export that wrote this input failed, so it is incomplete";

@@ -75,12 +75,14 @@ export function getRequest(args: readonly string[], flags: Values<typeof getFlag
   // Keys are returned in this order anyway. Requesting it explicitly would make a server read all keys before applying
   // the limit.
   const isByKey = target === SortTarget.KEY && order === SortOrder.ASCEND;
+  // Without an explicit order, etcd applies the limit before it sorts.
+  const defaultOrder = target !== SortTarget.KEY && flags.limit > 0 ? SortOrder.ASCEND : SortOrder.NONE;
   return {
     ...keyRange(key, rangeEnd, flags),
     serializable,
     limit: flags.limit,
     revision: Math.max(0, flags.rev),
-    sortOrder: isByKey ? SortOrder.NONE : (order ?? SortOrder.NONE),
+    sortOrder: isByKey ? SortOrder.NONE : (order ?? defaultOrder),
     sortTarget: target,
     keysOnly: flags["keys-only"],
     countOnly: flags["count-only"],

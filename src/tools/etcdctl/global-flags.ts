@@ -57,3 +57,17 @@ export const globalFlags = {
 
 /** The --cluster flag of `endpoint`, `defrag` and `top`. */
 export const clusterFlag = { cluster: boolFlag("Address every member of the cluster, not only those in --endpoints") };
+
+/** The flags of doctor and the console for members that do not report their timing. */
+export const timingFlags = {
+  "heartbeat-interval": durationFlag(
+    "Heartbeat interval to compare latencies with (default: that of the etcd-ts members, or 100ms)",
+    0,
+    "0s",
+  ),
+  "election-timeout": durationFlag(
+    "Election timeout to compare latencies with (default: that of the etcd-ts members, or 1s)",
+    0,
+    "0s",
+  ),
+};

@@ -92,10 +92,23 @@ test("--encoding=text is rejected for the output of export", async () => {
   );
 });
 
-test("warns if no record has a value", () => {
-  const reader = new RecordReader("auto");
-  reader.pairsOf({ value: { key: b64("a"), mod_revision: 2 }, line: 1 });
-  assert.match(reader.warnings.join(), /no record has a value/);
+test("input without values, or from a limited get, needs --allow-partial", () => {
+  const warningsOf = (value: unknown, allowsPartial: boolean): string => {
+    const reader = new RecordReader("auto", allowsPartial);
+    reader.pairsOf({ value, line: 1 });
+    reader.end();
+    return reader.warnings.join();
+  };
+  const keyOnly = { key: b64("a"), mod_revision: 2 };
+  const limited = { header: {}, kvs: [{ ...keyOnly, value: b64("b") }], more: true };
+  for (const [value, message] of [
+    [keyOnly, /no record has a value/],
+    [limited, /incomplete result of get/],
+  ] as const) {
+    assert.throws(() => warningsOf(value, false), message);
+    assert.match(warningsOf(value, true), message);
+  }
+  assert.equal(warningsOf({ ...keyOnly, export_start: true, export_count: 1 }, false), "");
 });
 
 test("malformed input is rejected with its line number", async () => {
@@ -136,11 +149,11 @@ test("accepts concatenated gzip streams and zero padding, but no data after the 
   }
 });
 
-test("warns about leases, Consul flags and incomplete results", () => {
+test("warns about Consul flags and incomplete results", () => {
   const reader = new RecordReader("auto");
   const partial = { header: {}, kvs: [{ key: "YQ==", value: "YQ==", lease: 7 }], more: true };
   for (const value of [partial, { key: "a", flags: 42, value: "" }]) reader.pairsOf({ value, line: 1 });
-  assert.match(reader.warnings.join("\n"), /had a lease.*\n.*Consul flags.*\n.*incomplete/);
+  assert.match(reader.warnings.join("\n"), /Consul flags.*\n.*incomplete/);
 });
 
 test("the spool returns pairs in order after spilling them to a file", () => {

@@ -15,6 +15,10 @@ export interface Pair {
   readonly value: Buffer;
 }
 
+interface InputPair extends Pair {
+  readonly hadLease: boolean;
+}
+
 type JsonObject = Readonly<Record<string, unknown>>;
 
 const knownFields = new Set([
@@ -38,7 +42,7 @@ const encodingHint = `${plainTextHint}, or --encoding=base64 for base64`;
 const isObject = (value: unknown): value is JsonObject =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
-const isSet = (value: unknown): boolean => value !== undefined && value !== 0 && value !== "0";
+const isSet = (value: unknown): boolean => value !== undefined && value !== null && value !== 0 && value !== "0";
 
 /** Returns whether the bytes are UTF-8 without control characters, other than tabs and line ends. */
 const isText = (bytes: Buffer): boolean => isUtf8(bytes) && !/[^\P{Cc}\t\r\n]/u.test(bytes.toString());
@@ -48,7 +52,6 @@ export class RecordReader {
   readonly #allowsPartial: boolean;
   readonly #tally = new ExportTally();
   #line = 0;
-  #leasedCount = 0;
   #flaggedCount = 0;
   #isPartial = false;
   #recordCount = 0;
@@ -62,25 +65,31 @@ export class RecordReader {
   /** Describes what the input had that an import does not preserve. */
   get warnings(): readonly string[] {
     return [
-      this.#leasedCount > 0 && `${this.#leasedCount} keys had a lease; they are imported without one and never expire`,
       this.#flaggedCount > 0 && `${this.#flaggedCount} keys have Consul flags, which are not imported`,
-      this.#tally.problem !== null && this.#tally.problem,
-      this.#isPartial && 'the input is an incomplete result of get ("more": true)',
-      this.#recordCount > 0 &&
-        !this.#hasValues &&
-        "no record has a value, as with --keys-only; all values are set to empty",
+      ...this.#omissions,
     ].filter((warning) => warning !== false);
   }
 
-  /** Called at the end of the input. Throws InputError if it is an incomplete export. */
+  /** Describes the signs that keys or values are missing from the input. */
+  get #omissions(): readonly string[] {
+    // An export omits only the values that are empty.
+    const lacksValues = this.#recordCount > 0 && !this.#hasValues && !this.#tally.hasMarkers;
+    return [
+      this.#tally.problem !== null && this.#tally.problem,
+      this.#isPartial && 'the input is an incomplete result of get ("more": true)',
+      lacksValues && "no record has a value, as with --keys-only, so the import sets all values to empty",
+    ].filter((omission) => omission !== false);
+  }
+
+  /** Called at the end of the input. Throws InputError if keys or values are missing from it. */
   end(): void {
-    const { problem } = this.#tally;
-    if (problem !== null && !this.#allowsPartial)
-      throw new InputError(`${problem}; to import it anyway, pass --allow-partial`);
+    const [omission] = this.#omissions;
+    if (omission !== undefined && !this.#allowsPartial)
+      throw new InputError(`${omission}; to import it anyway, pass --allow-partial`);
   }
 
   /** Throws InputError. */
-  pairsOf({ value, line }: JsonValue): readonly Pair[] {
+  pairsOf({ value, line }: JsonValue): readonly InputPair[] {
     this.#line = line;
     if (isObject(value) && ExportMarker.Failed in value) {
       this.#tally.add(value);
@@ -97,15 +106,18 @@ export class RecordReader {
     return kvs.map((kv) => this.#pairOf(kv));
   }
 
-  #pairOf(record: unknown): Pair {
+  #pairOf(record: unknown): InputPair {
     if (!isObject(record)) return this.#reject('expected an object with "key" and "value"');
+    return { ...this.#decode(record), hadLease: isSet(record["lease"]) };
+  }
+
+  #decode(record: JsonObject): Pair {
     this.#tally.add(record);
     const unknown = Object.keys(record).find((name) => !knownFields.has(name));
     if (unknown !== undefined) this.#reject(`unknown field ${JSON.stringify(unknown)}; expected "key" and "value"`);
     const { key, value = "" } = record;
     if (typeof key !== "string" || key === "") return this.#reject('"key" must be a non-empty string');
     if (typeof value !== "string") return this.#reject('"value" must be a string');
-    if (isSet(record["lease"])) this.#leasedCount++;
     if (isSet(record["flags"])) this.#flaggedCount++;
     this.#recordCount++;
     this.#hasValues ||= "value" in record;

@@ -16,11 +16,14 @@ import {
 import { boolFlag, standardFiles, stringFlag, uintFlag } from "../cli/index.js";
 import { encodings, RecordReader, type Pair } from "./import-records.js";
 import { InputError, jsonValues } from "./json-values.js";
-import { applyPlan, newPlan, planFlags, showResult, withWriter } from "./run-plan.js";
+import { applyPlan, newPlan, planFlags, printSkipped, showResult, withWriter } from "./run-plan.js";
 import { Session } from "./session.js";
 
 /** Maximum number of concurrent reads. */
 const lookupsMax = 32;
+
+const leasedKeyChoices = ["report", "skip", "permanent"] as const;
+type LeasedKeys = (typeof leasedKeyChoices)[number];
 
 /** Yields the content of a file; "-" is standard input. */
 function* chunksOf(path: string): Generator<Buffer, void, undefined> {
@@ -35,12 +38,24 @@ function* chunksOf(path: string): Generator<Buffer, void, undefined> {
   }
 }
 
-/** Spools all pairs but the first `skip`, and returns the number of pairs in the input. */
-async function validate(path: string, reader: RecordReader, skip: number, spool: Spool<Pair>): Promise<number> {
-  let count = 0;
+/** Spools the pairs to import but the first `skip`. Returns their total number, and the number of keys reported as skipped. */
+async function validate(
+  path: string,
+  reader: RecordReader,
+  { skip, leasedKeys }: { readonly skip: number; readonly leasedKeys: LeasedKeys },
+  spool: Spool<Pair>,
+): Promise<{ total: number; reported: number }> {
+  let [count, reported] = [0, 0];
   try {
     for await (const value of jsonValues(chunksOf(path)))
-      for (const pair of reader.pairsOf(value)) if (++count > skip) spool.add(pair);
+      for (const { hadLease, ...pair } of reader.pairsOf(value)) {
+        if (!hadLease || leasedKeys === "permanent") {
+          if (++count > skip) spool.add(pair);
+        } else if (leasedKeys === "report") {
+          reported++;
+          printSkipped(pair.key, "it had a lease, as locks do, and would never expire; see --leased-keys");
+        }
+      }
     reader.end();
   } catch (error) {
     if (error instanceof InputError)
@@ -48,7 +63,7 @@ async function validate(path: string, reader: RecordReader, skip: number, spool:
     throw error;
   }
   if (skip > count) throw badArguments(`--skip is ${skip}, but the input has ${count} keys`);
-  return count;
+  return { total: count, reported };
 }
 
 function resumeText({ writtenCount, uncertainCount, rejectedWrite }: BatchWriter, skip: number, total: number): string {
@@ -88,8 +103,13 @@ with "key" and "value". It may be gzipped. All of it is validated before the fir
   flags: {
     ...planFlags,
     preview: boolFlag("Only count the changes, and write nothing"),
-    "allow-partial": boolFlag("Import an export from which records are missing, such as a filtered one"),
+    "allow-partial": boolFlag("Import input from which keys or all values are missing, such as a filtered export"),
     encoding: stringFlag("Encoding of keys and values: auto, base64 or text", "auto", { choices: encodings }),
+    "leased-keys": stringFlag(
+      "What to do with keys that had a lease: report (skip them, and exit with status 7), skip, or permanent (import them without a lease)",
+      "report",
+      { choices: leasedKeyChoices },
+    ),
     skip: uintFlag("Number of keys to skip at the start of the input, to resume a failed import"),
   },
   run: async (invocation) => {
@@ -97,26 +117,29 @@ with "key" and "value". It may be gzipped. All of it is validated before the fir
     if (args.length > 1) throw badArguments("import accepts at most one file");
     const encoding = encodings.find((one) => one === flags.encoding);
     if (encoding === undefined) throw badArguments("--encoding must be auto, base64 or text");
+    const leasedKeys = leasedKeyChoices.find((one) => one === flags["leased-keys"]);
+    if (leasedKeys === undefined) throw badArguments("--leased-keys must be report, skip or permanent");
     if (flags.diff && !flags.preview) throw badArguments("--diff requires --preview");
     const session = await Session.of(invocation);
     const spool = new Spool<Pair>();
     invocation.cleanups.push(() => spool.close());
     const reader = new RecordReader(encoding, flags["allow-partial"]);
-    const total = await validate(args[0] ?? "-", reader, flags.skip, spool);
+    const { total, reported } = await validate(args[0] ?? "-", reader, { skip: flags.skip, leasedKeys }, spool);
     for (const warning of reader.warnings) printError(`Warning: ${warning}\n`);
-    if (total === 0)
+    if (total + reported === 0)
       printError("Warning: the input has no keys; if it is an export, check that the export succeeded\n");
     if (flags.preview || flags["only-missing"]) {
       const cluster = await session.rangeReader();
       const plan = newPlan(invocation, session, { reader: cluster, includesLeased: true });
       for await (const change of changesOf(spool, cluster)) await plan.add(change);
       if (!flags.preview) await applyPlan(session, plan);
-      return showResult(session, { applied: !flags.preview, ...plan.counts });
+      return showResult(session, { applied: !flags.preview, ...plan.counts, skipped: plan.counts.skipped + reported });
     }
     const write = async (writer: BatchWriter): Promise<void> => {
       for (const block of spool.blocks()) await writer.write(block);
     };
     await withWriter(session, write, (writer) => resumeText(writer, flags.skip, total));
     printError(`imported ${total - flags.skip} keys\n`);
+    if (reported > 0) throw new CommandError(ExitCode.Incomplete, `skipped ${reported} keys that had a lease`);
   },
 });

@@ -3,6 +3,7 @@
  * pretty-printed. The elements of a top-level array are separate values. Only one value is in memory at a time.
  */
 import { constants } from "node:buffer";
+import { encodingOf } from "../../platform/base/index.js";
 
 /** The input is malformed. */
 export class InputError extends Error {
@@ -82,15 +83,10 @@ async function* gunzipped(chunks: Chunks): Chunks {
   }
 }
 
-/** JSON starts with an ASCII character, so UTF-16 can be recognized without a byte-order mark. */
-function encodingOf([first, second]: Buffer): string {
-  if ((first === 0xff && second === 0xfe) || second === 0) return "utf-16le";
-  return (first === 0xfe && second === 0xff) || first === 0 ? "utf-16be" : "utf-8";
-}
-
 async function* decoded(input: Chunks): AsyncGenerator<string, void, undefined> {
   const { head, chunks } = await peek(input);
-  const encoding = encodingOf(head);
+  // JSON starts with an ASCII character, so UTF-16 can be recognized without a byte order mark.
+  const encoding = encodingOf(head, head[0] === 0 ? "utf-16be" : head[1] === 0 ? "utf-16le" : "utf-8");
   const decoder = new TextDecoder(encoding, { fatal: true });
   const decode = (chunk?: Buffer): string => {
     try {

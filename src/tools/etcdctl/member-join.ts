@@ -21,6 +21,8 @@ import { orFail, type Session } from "./session.js";
 
 const pollMs = 250;
 const attemptMs = 5000;
+/** Number of consecutive polls in which a successor may be missing from the member list. */
+const absencesMax = 4;
 /** Timeout of a check of readiness. It exceeds the time for which the endpoint waits for a learner that hangs. */
 const readinessMs = 10_000;
 
@@ -92,14 +94,12 @@ export class Join {
           throw failure(`cannot replace the member in one step: ${clientText(error)}. ${manualProcedure}`);
         if (!(error instanceof ErrMemberNotFound)) throw error;
       }
-      if (!inPlace)
-        throw failure(
-          `member ${ID.toString(16)} not found. If an interrupted replacement at the same URL has removed it, add --resume. ` +
-            "To add a member, run `member add --learner --promote`",
-        );
-      // An earlier attempt has removed the old member, and the endpoint's release does not know `inPlace`.
-      await this.#currentMembers(deadline);
-      return this.#client.invoke(formatted(clusterRpc.MemberAdd), { peerURLs, isLearner: true }, { deadline });
+      const advice = request.inPlace
+        ? "It never existed, or the members may have changed since its removal, so check `member list`"
+        : "If an interrupted replacement at the same URL has removed it, add --resume";
+      throw failure(
+        `member ${ID.toString(16)} not found. ${advice}. To add a member, run \`member add --learner --promote\``,
+      );
     });
   }
 
@@ -132,7 +132,8 @@ export class Join {
   /** Promotes the learner `newId` once it is ready to vote. */
   async promote(newId: bigint): Promise<void> {
     await this.#repeat(async (deadline) => {
-      const { added } = await this.#list(newId, deadline);
+      const added = (await this.#currentMembers(deadline)).find(({ ID }) => ID === newId);
+      if (added === undefined) throw failure(`member ${newId.toString(16)} has been removed`);
       if (!added.isLearner) return true;
       if (!(await this.#isReady(added))) return null;
       try {
@@ -148,17 +149,26 @@ export class Join {
 
   /** Follows a replacement to its end, given the response of `startReplacement`. */
   finishReplacement(oldId: bigint, { member, members }: MemberAddResponse): Promise<void> {
-    const newId = member!.ID;
-    return members.some(({ ID }) => ID === oldId) ? this.#awaitSwap({ oldId, newId }) : this.promote(newId);
+    return members.some(({ ID }) => ID === oldId) ? this.#awaitSwap(oldId, member!) : this.promote(member!.ID);
   }
 
-  /** Waits until the cluster has made `newId` a voter, and has removed `oldId`. */
-  async #awaitSwap({ oldId, newId }: { readonly oldId: bigint; readonly newId: bigint }): Promise<void> {
+  /**
+   * Waits until the cluster has made the member at the URLs of `successor` a voter, and has removed `oldId`. A successor
+   * that loses its data and rejoins is absent for a moment, and returns with another ID.
+   */
+  async #awaitSwap(oldId: bigint, successor: Member): Promise<void> {
+    let absences = 0;
     await this.#repeat(async (deadline) => {
-      const { added, members } = await this.#list(newId, deadline);
+      const members = await this.#currentMembers(deadline);
+      const added = members.find(
+        ({ ID, peerURLs }) => ID === successor.ID || peerURLs.join() === successor.peerURLs.join(),
+      );
+      absences = added === undefined ? absences + 1 : 0;
+      if (absences > absencesMax) throw failure(`member ${successor.ID.toString(16)} has been removed`);
+      if (added === undefined) return null;
       const old = members.find(({ ID }) => ID === oldId);
       if (old === undefined && !added.isLearner) return true;
-      if (old?.replacedBy !== newId)
+      if (old?.replacedBy !== added.ID)
         throw failure("another membership change has ended the replacement; check `member list`");
       if (added.isLearner) await this.#isReady(added);
       return null;
@@ -172,13 +182,6 @@ export class Join {
     return members;
   }
 
-  async #list(newId: bigint, deadline: number): Promise<{ added: Member; members: readonly Member[] }> {
-    const members = await this.#currentMembers(deadline);
-    const added = members.find(({ ID }) => ID === newId);
-    if (added === undefined) throw failure(`member ${newId.toString(16)} has been removed`);
-    return { added, members };
-  }
-
   /** Returns whether the member is ready to vote, and otherwise prints what it still has to do. */
   async #isReady(member: Member): Promise<boolean> {
     const step = await this.#missingStep(member);
@@ -186,7 +189,7 @@ export class Join {
     return !step;
   }
 
-  /** Returns "" if the member is ready, and null if the endpoint runs etcd or an earlier release, and cannot tell. */
+  /** Returns "" if the member is ready, and null if the endpoint runs etcd, which cannot tell. */
   async #missingStep({ ID, name }: Member): Promise<string | null> {
     if (name === "") return "start";
     const deadline = Math.min(this.#endMs, this.#host.nowMs() + readinessMs);

@@ -190,9 +190,11 @@ function newMemberSettings({ member, members }: MemberAddResponse, name: string,
   const nameOf = (one: Member): string =>
     one.ID === member?.ID ? name : one.replacedBy !== 0n && one.name === name ? `${name}-old` : one.name;
   const cluster = members.flatMap((one) => one.peerURLs.map((url) => `${nameOf(one)}=${url}`));
+  // Within double quotes, a shell and systemd both read these escapes.
+  const literal = (text: string): string => quoteText(text).replace(/[$`]/g, "\\$&");
   return (
-    `\nETCD_NAME=${quoteText(name)}\nETCD_INITIAL_CLUSTER=${quoteText(cluster.join(","))}\n` +
-    `ETCD_INITIAL_ADVERTISE_PEER_URLS=${quoteText(peerUrls)}\nETCD_INITIAL_CLUSTER_STATE="existing"\n`
+    `\nETCD_NAME=${literal(name)}\nETCD_INITIAL_CLUSTER=${literal(cluster.join(","))}\n` +
+    `ETCD_INITIAL_ADVERTISE_PEER_URLS=${literal(peerUrls)}\nETCD_INITIAL_CLUSTER_STATE="existing"\n`
   );
 }
 

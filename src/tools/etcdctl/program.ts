@@ -3,7 +3,7 @@ import { systemReason, type Environment } from "../../platform/base/index.js";
 import { standardFiles } from "../cli/index.js";
 
 /** Describes why a program failed, using the messages of Go's os/exec. */
-interface ProgramFailure {
+export interface ProgramFailure {
   readonly text: string;
   /** The program's exit code, or 255 if a signal terminated it. */
   readonly code: number;
@@ -41,14 +41,19 @@ export function callerEnvironment(env: Environment): Environment {
 }
 
 /** Runs a program and waits for it to exit. Returns null on success. */
-export async function runProgram(program: readonly string[], env: Environment): Promise<ProgramFailure | null> {
-  const { spawn } = await import("node:child_process");
+export function runProgram(
+  program: readonly string[],
+  env: Environment,
+  started?: (pid: number) => void,
+): Promise<ProgramFailure | null> {
+  const { spawn } = process.getBuiltinModule("node:child_process");
   const [name = "", ...args] = program;
   return new Promise((resolve) => {
     const child = spawn(name, args, {
       env: callerEnvironment(env),
       stdio: ["ignore", standardFiles.output, standardFiles.error],
     });
+    if (child.pid !== undefined) started?.(child.pid);
     child.once("error", (error) => resolve({ text: spawnErrorText(name, error), code: 1 }));
     child.once("close", (code, signal) => {
       if (signal !== null) resolve({ text: `signal: ${signalDescriptions[signal] ?? signal}`, code: 255 });

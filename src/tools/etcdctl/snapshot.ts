@@ -16,7 +16,7 @@ import {
   standardFiles,
 } from "../cli/index.js";
 import type { Command, FlagSet } from "../cli/index.js";
-import { EtcdError } from "../../proto/errors/index.js";
+import { ErrNotSupportedForLearner, ErrPermissionDenied, EtcdError, GrpcCode } from "../../proto/errors/index.js";
 import {
   decodeSnapshotResponse,
   kvRpc,
@@ -33,32 +33,44 @@ interface SavedSnapshot {
   readonly bytes: number;
   /** Storage version. Empty for servers before 3.6, which do not report it. */
   readonly version: string;
-  readonly mayBeStale: boolean;
+  readonly freshness: SnapshotFreshness;
 }
 
-const staleFlag = { "fail-if-stale": boolFlag("Fail instead of warning if the snapshot may lack acknowledged writes") };
+const staleFlag = {
+  "fail-if-stale": boolFlag("Fail and keep no file unless the snapshot is known to have every acknowledged write"),
+};
 
 const catchUpMsMax = 3000;
 
+const unverifiedText =
+  "cannot check whether the snapshot has every acknowledged write; a voting member can confirm that";
+
 /**
- * Returns whether a linearizable read succeeded, after which the member has every acknowledged write. etcd does not catch
- * up before a snapshot by itself. Most of the time until `deadline` is left for the snapshot.
+ * Makes a linearizable read, after which the member has every acknowledged write. etcd does not catch up before a
+ * snapshot by itself. Most of the time until `deadline` is left for the snapshot.
  */
-async function catchUp(client: EtcdClient, deadline: number): Promise<boolean> {
+async function catchUp(client: EtcdClient, deadline: number): Promise<SnapshotFreshness> {
   const now = performance.now();
   const options = { deadline: now + Math.min(catchUpMsMax, (deadline - now) / 5) };
   try {
     await client.invoke(kvRpc.Range, { key: Uint8Array.of(0), countOnly: true }, options);
-    return true;
+    return SnapshotFreshness.Current;
   } catch (error) {
     if (!(error instanceof EtcdError)) throw error;
-    return false;
+    // etcd checks permissions after it has caught up.
+    if (error.message === ErrPermissionDenied.message) return SnapshotFreshness.Current;
+    // A read that an etcd learner, a proxy or a rate limit rejects outright says nothing about the quorum.
+    const isRejected =
+      error.message === ErrNotSupportedForLearner.message ||
+      error.code === GrpcCode.Unimplemented ||
+      error.code === GrpcCode.ResourceExhausted;
+    return isRejected ? SnapshotFreshness.Unknown : SnapshotFreshness.MaybeStale;
   }
 }
 
 /** Streams the member's snapshot into an open file and verifies its trailing SHA-256 digest. */
 async function receive(client: EtcdClient, file: number, deadline: number): Promise<SavedSnapshot> {
-  let mayBeStale = !(await catchUp(client, deadline));
+  let freshness = await catchUp(client, deadline);
   const stream = await client.open(maintenanceRpc.Snapshot.path, { deadline });
   stream.send(snapshotFreshnessRequest);
   stream.end();
@@ -69,8 +81,8 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   let version = "";
   for await (const message of stream.messages()) {
     const chunk = decodeSnapshotResponse(message);
-    const freshness = readSnapshotFreshness(message);
-    if (freshness !== SnapshotFreshness.Unknown) mayBeStale = freshness === SnapshotFreshness.MaybeStale;
+    const reported = readSnapshotFreshness(message);
+    if (reported !== SnapshotFreshness.Unknown) freshness = reported;
     version ||= chunk.version;
     bytes += chunk.blob.length;
     for (let at = 0; at < chunk.blob.length;) at += writeSync(file, chunk.blob, at);
@@ -79,12 +91,12 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   log("info", "completed snapshot read; closing", { logger: "client" });
   if (bytes % 512 !== snapshotDigestBytes) throw new Error(`sha256 checksum not found [bytes: ${bytes}]`);
   if (!digest.matches()) throw new Error("the snapshot's sha256 checksum does not match the received data");
-  return { bytes, version, mayBeStale };
+  return { bytes, version, freshness };
 }
 
 /**
  * Saves a snapshot. The file has a temporary name until it is complete and synced, so that a partial file is never
- * mistaken for a backup.
+ * mistaken for a backup. For the same reason, a snapshot that may be stale gets another name, and the function throws.
  */
 async function save(session: Session, path: string, failsIfStale: boolean): Promise<SavedSnapshot> {
   const { endpoints } = session;
@@ -103,13 +115,20 @@ async function save(session: Session, path: string, failsIfStale: boolean): Prom
     const startMs = performance.now();
     const deadline = session.isTimeoutGiven ? session.deadline : Infinity;
     const saved = await receive(client, file, deadline);
-    if (saved.mayBeStale && failsIfStale) throw new Error(`${staleSnapshotText}; it was not saved`);
+    if (saved.freshness !== SnapshotFreshness.Current && failsIfStale)
+      throw new Error(`${staleSnapshotText}; it was not saved`);
     fsyncSync(file);
     const took = durationText(performance.now() - startMs);
     const fields = { endpoint: endpoints[0], size: bytesText(saved.bytes), took, "etcd-version": saved.version };
     log("info", "fetched snapshot", fields);
-    renameSync(part, bytesOf(path));
+    const mayBeStale = saved.freshness === SnapshotFreshness.MaybeStale;
+    const target = mayBeStale ? `${path}.stale` : path;
+    renameSync(part, bytesOf(target));
     syncDirectoryOf(path);
+    if (mayBeStale)
+      throw new Error(
+        `${staleSnapshotText}. It was saved at ${target} instead of ${path}, in case no member has a quorum`,
+      );
     log("info", "saved", { path });
     return saved;
   } finally {
@@ -142,7 +161,10 @@ const saveCommand = command({
   long: `Downloads a copy of one member's database to a file.
 
 --endpoints must name exactly one member. The file gets its name only once it is complete and its checksum is
-verified. etcdutl snapshot restore turns it into a data directory.`,
+verified. etcdutl snapshot restore turns it into a data directory.
+
+If the member has no quorum, its data may lack recent writes. The command then saves it as <file>.stale, leaves
+<file> alone, and fails.`,
   examples: {
     "Back up the cluster, and inspect the result": [
       "etcdctl snapshot save backup.db",
@@ -156,8 +178,8 @@ verified. etcdutl snapshot restore turns it into a data directory.`,
       throw badArguments("snapshot save expects one argument <filename>");
     const session = await Session.of(invocation);
     try {
-      const { version, mayBeStale } = await save(session, path, invocation.flagSet.values(staleFlag)["fail-if-stale"]);
-      if (mayBeStale) printError(`Warning: ${staleSnapshotText}\n`);
+      const { version, freshness } = await save(session, path, invocation.flagSet.values(staleFlag)["fail-if-stale"]);
+      if (freshness === SnapshotFreshness.Unknown) printError(`Warning: ${unverifiedText}\n`);
       print(`Snapshot saved at ${path}\n${version === "" ? "" : `Server version ${version}\n`}`);
     } catch (error) {
       const text =

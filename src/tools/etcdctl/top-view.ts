@@ -1,8 +1,8 @@
 /**
  * etcdctl top (an etcd-ts extension): a periodically refreshed view of each member's request rates, latencies and lag,
- * and of the clients and prefixes that cause the load.
+ * and of the clients, prefixes and keys that cause the load.
  */
-import { bytesText } from "../../platform/base/index.js";
+import { bytesText, heaviestOf, HeavyHitters } from "../../platform/base/index.js";
 import { clientText, fetchMetrics, Watch, type EtcdClient, type Metrics } from "../../client/index.js";
 import {
   columnsText,
@@ -23,6 +23,8 @@ import type { Session } from "./session.js";
 import { segmentsOf } from "./tree.js";
 
 const prefixesShown = 10;
+/** Number of keys that are counted in an interval. Further ones displace those with the fewest changes. */
+const keysMax = 10_000;
 /** Maximum number of prefixes per interval; further ones are counted together. */
 const prefixesMax = 10_000;
 /** A lag of more entries than this is highlighted. */
@@ -57,15 +59,21 @@ interface Figures {
   readonly error: string | null;
 }
 
+interface Rate {
+  readonly name: string;
+  readonly perSecond: number;
+}
+
 /** One update, as `-w json` prints it. */
 interface Update {
   readonly time: string;
   readonly members: readonly Figures[];
   /** The heaviest clients and prefixes, and a sentence for each member whose clients they do not cover. */
   readonly load: { readonly tables: ReturnType<typeof loadTables>; readonly unknown: readonly string[] };
-  /** The prefixes with the most changes, or the reason why they are unknown. */
+  /** The prefixes and keys with the most changes, or the reason why they are unknown. */
   readonly changes: {
-    readonly prefixes: readonly { readonly name: string; readonly perSecond: number }[];
+    readonly prefixes: readonly Rate[];
+    readonly keys: readonly Rate[];
     readonly error: string | null;
   };
 }
@@ -211,14 +219,15 @@ function membersText(members: readonly Figures[], paint: Paint, width: number): 
 
 const errorLine = (text: string, width: number): string => `${shortened(printable(text), width)}\n`;
 
-/** Counts changes by prefix, from a watch on all keys. */
-class Prefixes {
+/** Counts changes by prefix and by key, from a watch on all keys. */
+class Changes {
   #error = "";
   #counts = new Map<string, number>();
-  readonly #depth: number;
+  #keys = new HeavyHitters<string>(keysMax);
+  readonly #options: TopOptions;
 
-  constructor(depth: number) {
-    this.#depth = depth;
+  constructor(options: TopOptions) {
+    this.#options = options;
   }
 
   async follow(client: EtcdClient): Promise<void> {
@@ -235,28 +244,42 @@ class Prefixes {
   }
 
   #add(key: string): void {
+    this.#keys.add(key, 1);
     const parts = segmentsOf(key);
-    const known = parts.slice(0, Math.max(1, Math.min(this.#depth, parts.length - 1))).join("");
+    const known = parts.slice(0, Math.max(1, Math.min(this.#options.depth, parts.length - 1))).join("");
     const prefix = this.#counts.has(known) || this.#counts.size < prefixesMax ? known : "(others)";
     this.#counts.set(prefix, (this.#counts.get(prefix) ?? 0) + 1);
   }
 
-  /** Returns the busiest prefixes, and resets the counts. */
+  /** Returns the busiest prefixes and keys, and resets the counts. */
   drain(seconds: number, isServing: boolean): Update["changes"] {
-    if (this.#error !== "") return { prefixes: [], error: `cannot watch keys: ${this.#error}` };
+    if (this.#error !== "") return { prefixes: [], keys: [], error: `cannot watch keys: ${this.#error}` };
     const busiest = [...this.#counts].sort(([, a], [, b]) => b - a).slice(0, prefixesShown);
+    const hottest = heaviestOf([this.#keys])
+      .slice(0, this.#options.limit)
+      .filter(([, count]) => count > 1);
     this.#counts = new Map();
+    this.#keys = new HeavyHitters(keysMax);
+    const rateOf = ([name, count]: readonly [string, number]): Rate => ({
+      name: printable(name),
+      perSecond: count / seconds,
+    });
     return {
-      prefixes: busiest.map(([prefix, count]) => ({ name: printable(prefix), perSecond: count / seconds })),
+      prefixes: busiest.map(rateOf),
+      keys: hottest.map(rateOf),
       error: isServing || busiest.length > 0 ? null : "changes unknown: no endpoint serves reads",
     };
   }
 }
 
-function changesText({ prefixes, error }: Update["changes"], width: number): string {
+function changesText({ prefixes, keys, error }: Update["changes"], width: number): string {
   if (error !== null) return errorLine(error, width);
-  const rows = prefixes.map(({ name, perSecond }) => [name, perSecond.toFixed(1)]);
-  return rows.length > 0 ? columnsText(["prefix", "changes/s"], rows, width) : "no keys changed\n";
+  if (prefixes.length === 0) return "no keys changed\n";
+  const tableOf = (title: string, rates: readonly Rate[]): string => {
+    const rows = rates.map(({ name, perSecond }) => [name, perSecond.toFixed(1)]);
+    return columnsText([title, "changes/s"], rows, width);
+  };
+  return tableOf("prefix", prefixes) + (keys.length > 0 ? `\n${tableOf("key", keys)}` : "");
 }
 
 function loadOf(members: readonly Member[], { limit, cluster }: TopOptions): Update["load"] {
@@ -264,6 +287,7 @@ function loadOf(members: readonly Member[], { limit, cluster }: TopOptions): Upd
     ...table,
     clients: table.clients.slice(0, limit),
     prefixes: table.prefixes.slice(0, limit),
+    keys: table.keys.slice(0, limit),
   }));
   const gaps = members.flatMap(({ endpoint, load }) =>
     load?.value
@@ -275,15 +299,13 @@ function loadOf(members: readonly Member[], { limit, cluster }: TopOptions): Upd
   return { tables, unknown: gaps };
 }
 
-/** Returns the tables of the heaviest clients and prefixes. */
+/** Returns the tables of the heaviest clients, prefixes and keys. */
 function loadText(load: Update["load"], width: number): string {
   const cells = (title: string, rows: readonly LoadRow[]): string[][] =>
     rows.map(({ name, amountText, share }) => [name, `${amountText} ${title}`, `${Math.round(100 * share)}%`]);
-  const texts = (["clients", "prefixes"] as const).map((kind) => {
+  const texts = (["clients", "prefixes", "keys"] as const).map((kind) => {
     const rows = load.tables.flatMap((table) => cells(table.title, table[kind]));
-    return rows.length === 0
-      ? ""
-      : `${columnsText([kind === "clients" ? "heaviest clients" : "heaviest keys", "last minute", "share"], rows, width)}\n`;
+    return rows.length === 0 ? "" : `${columnsText([`heaviest ${kind}`, "last minute", "share"], rows, width)}\n`;
   });
   return [...texts, ...load.unknown.map((gap) => errorLine(gap, width))].join("");
 }
@@ -320,13 +342,13 @@ interface TopOptions {
 }
 
 export async function runTop(session: Session, options: TopOptions, paint: Paint): Promise<void> {
-  const prefixes = new Prefixes(options.depth);
-  void prefixes.follow(await session.connect());
+  const changes = new Changes(options);
+  void changes.follow(await session.connect());
   const given = session.endpoints.map((endpoint) => new Member(endpoint, session));
   let members = given;
   try {
     if (options.cluster) members = await clusterMembers(session, given);
-    await showUpdates(members, prefixes, { ...options, isJson: session.display.format === "json" }, paint);
+    await showUpdates(members, changes, { ...options, isJson: session.display.format === "json" }, paint);
   } finally {
     for (const { probe } of new Set([...given, ...members])) probe.close();
   }
@@ -334,7 +356,7 @@ export async function runTop(session: Session, options: TopOptions, paint: Paint
 
 async function showUpdates(
   members: readonly Member[],
-  prefixes: Prefixes,
+  changes: Changes,
   options: TopOptions & { readonly isJson: boolean },
   paint: Paint,
 ): Promise<void> {
@@ -352,7 +374,7 @@ async function showUpdates(
       time: new Date().toISOString(),
       members: members.map((member) => member.figures(leader)),
       load: loadOf(members, options),
-      changes: prefixes.drain((nowMs - lastMs) / 1000, isServing),
+      changes: changes.drain((nowMs - lastMs) / 1000, isServing),
     };
     lastMs = nowMs;
     const width = (isLive && process.stdout.columns) || defaultWidth;

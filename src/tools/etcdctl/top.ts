@@ -14,7 +14,7 @@ With -w json, each update is one JSON object on a line of its own. The formats s
     ...clusterFlag,
     interval: durationFlag("Time between updates", 2000, "2s"),
     count: intFlag("Number of updates, or -1 for no limit (default: no limit for tables on a terminal, otherwise 1)"),
-    limit: intFlag("Number of clients and prefixes to show for each kind of load", 2),
+    limit: intFlag("Number of clients, prefixes and keys to show for each kind of load", 2),
     depth: intFlag("Number of slash-separated key segments that form a prefix in the table of changes", 2),
   },
   run: async (invocation) => {

@@ -4,7 +4,14 @@ import { basename, dirname } from "node:path";
 import {
   BackupError,
   chooseHistory,
+  currentHistory,
+  endOf,
+  historiesBefore,
   isHeadLost,
+  isSuperseded,
+  supersede,
+  supersededText,
+  type RestoreIdentity,
   openBackupStore,
   rangesOf,
   readHistories,
@@ -126,16 +133,50 @@ export function onUnusable(file: string, { message }: Error): void {
   log("warn", "cannot use a backup file; looking for another", { file, error: message });
 }
 
+interface BuildOptions {
+  readonly onProgress?: (bytes: number, total: number) => void;
+  /** Set if the state is restored to a member. */
+  readonly identity?: RestoreIdentity;
+  /** The revision that the restored member will get, if it is known in advance. */
+  readonly bumpToRevision?: number | undefined;
+}
+
+function checkRevisionIsNew(histories: readonly History[], revision: number): void {
+  const used = Math.max(...histories.map((history) => endOf(history)?.revision ?? 0));
+  if (used < revision) return;
+  throw new BackupError(
+    `the time in --bump-revision stands for revision ${revision}, but the backup has already reached ${used}. Use the ` +
+      "current time, and check the clock. If it is right, give a number instead, higher than any earlier restore has added",
+  );
+}
+
+/** Lets the restored cluster back up to a location. Only warns if it cannot, because the member has been restored. */
+export async function supersedeLocation(
+  location: string,
+  invocation: Invocation<Flags>,
+  mark: RestoreIdentity & { readonly cluster: string },
+): Promise<void> {
+  try {
+    const options = { environment: invocation.environment, keys: await keysOf(invocation), writer: mark.member };
+    await supersede(openBackupStore(location, options), mark);
+  } catch (error) {
+    const fields = { location, error: (error as Error).message };
+    log("warn", "cannot mark the backup as superseded; give the restored cluster a new backup location", fields);
+  }
+}
+
 /** Rebuilds the target state in `directory`. Throws BackupError. */
 export async function buildState(
   location: string,
   invocation: Invocation<Flags>,
   target: BackupTarget,
   directory: string,
-  onProgress?: (bytes: number, total: number) => void,
+  { onProgress, identity, bumpToRevision = Infinity }: BuildOptions = {},
 ): Promise<BuiltState> {
-  const { store, histories } = await openLocation(location, invocation);
-  const history = chooseHistory(histories, target.history);
+  const { store, histories: stored } = await openLocation(location, invocation);
+  const histories = identity === undefined ? stored : historiesBefore(stored, identity);
+  checkRevisionIsNew(histories, bumpToRevision);
+  const history = currentHistory(histories, target);
   log("info", "reading the backup", { history: history.id });
   if (history.head === null && !isHeadLost(history) && target.revision === undefined && target.timeMs === undefined)
     log("warn", "the backup has no head file, so files missing at its end go unnoticed", {
@@ -147,6 +188,9 @@ export async function buildState(
   try {
     const point = await restoreState({ store, history, target, builder, onUnusable, onProgress: progress.update });
     return { ...point, builder, history: history.id };
+  } catch (error) {
+    if (error instanceof BackupError) error.message += supersededText(histories, history);
+    throw error;
   } finally {
     progress.end();
   }
@@ -164,6 +208,8 @@ export function printRestored(
 }
 
 function showRanges(invocation: Invocation<Flags>, histories: readonly History[]): void {
+  for (const { id } of histories.filter((history) => isSuperseded(history)))
+    log("info", "a restored cluster has superseded this history", { history: id });
   const records = histories.flatMap((history) =>
     rangesOf(history).map(({ from, to, snapshots }) => ({
       fromRevision: from.revision,

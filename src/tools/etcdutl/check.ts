@@ -67,14 +67,14 @@ class Report {
       throw new CommandError(
         ExitCode.Error,
         "this member is quarantined, because its data differs from that of a quorum. Delete nothing yet: either side " +
-          "may hold the only good data. Decide which side to keep before you recover from this member (docs/divergence.md)",
+          "may hold the only good data. Decide which side to keep before you recover from this member (docs/corruption.md)",
       );
     }
     if (this.#failureCount === 0) return;
     throw new CommandError(
       ExitCode.Error,
       "do not start this member with these files. Check the disk first. In a cluster, replace the member: run member remove, " +
-        "then member add with an empty data directory. Restore a single member from a snapshot, or salvage its data (docs/disk.md)",
+        "then member add with an empty data directory. Restore a single member from a snapshot, or salvage its data (docs/recovery.md)",
     );
   }
 }
@@ -111,7 +111,7 @@ async function checkEtcdTsMember(dirs: DataDirs, report: Report): Promise<void> 
       const { log: found, cut } = await readMemberLog(held);
       const torn = cut === null ? "" : `; a torn write at byte ${cut.offset} of ${cut.segment} was truncated`;
       return {
-        text: `${paths.walDir}: ${walSummary(found.mark.index, found.lastIndex, found.hardState)}${torn}`,
+        text: `${paths.walDir}: ${walSummary(found.mark, found.batches.at(-1), found.hardState)}${torn}`,
         found,
       };
     });
@@ -152,11 +152,13 @@ async function checkEtcdMember(member: MemberPaths, report: Report, timeoutMs: n
   try {
     await report.checkPart("log", () => {
       const head = readEtcdLog(walDir);
-      const mark = head.snapshots.at(-1)?.index ?? 0;
-      for (const _ of entriesAfter(walDir, mark));
+      const mark = head.snapshots.at(-1) ?? { index: 0, term: 0 };
+      let term = 0;
+      for (const entry of entriesAfter(walDir, mark.index)) ({ term } = entry);
       const { torn, lastIndex, hardState } = head;
+      const last = lastIndex > mark.index ? { lastIndex, term } : undefined;
       const cut = torn === null ? "" : `; a torn write at byte ${torn.offset} of ${torn.segment} was ignored`;
-      return Promise.resolve({ text: `${walDir}: ${walSummary(mark, lastIndex, hardState)}${cut}`, found: null });
+      return Promise.resolve({ text: `${walDir}: ${walSummary(mark, last, hardState)}${cut}`, found: null });
     });
     const database = await report.checkPart("database", () => {
       const file = openDatabase(path);
@@ -172,13 +174,15 @@ async function checkEtcdMember(member: MemberPaths, report: Report, timeoutMs: n
   }
 }
 
+/** The term and index of the last entry decide which survivor has every acknowledged write (Raft paper, §5.4.1). */
 function walSummary(
-  mark: number,
-  lastIndex: number,
-  hardState: { readonly term: number; readonly commit: number } | null,
+  mark: { readonly index: number; readonly term: number },
+  last: { readonly lastIndex: number; readonly term: number } | undefined,
+  hardState: { readonly commit: number } | null,
 ): string {
-  const entries = lastIndex > mark ? `entries ${mark + 1} to ${lastIndex}` : `no entries after ${mark}`;
-  return `${entries}, term ${hardState?.term ?? 0}, committed up to ${hardState?.commit ?? 0}`;
+  const entries =
+    last === undefined ? `no entries after ${mark.index}` : `entries ${mark.index + 1} to ${last.lastIndex}`;
+  return `${entries}, the last of term ${(last ?? mark).term}, committed up to ${hardState?.commit ?? 0}`;
 }
 
 function positionOf(database: StoredDatabase): { consistentIndex: number; term: number } {

@@ -2,7 +2,7 @@
  * etcdutl snapshot events, an internal command with which `etcdctl revert` reads a backup or a snapshot. By default, it
  * prints the records that lead to the state at --to-revision or --to-time. event-printer.ts describes the output.
  */
-import { chooseHistory, type RestoreTarget } from "../../backup/index.js";
+import { currentHistory, type RestoreTarget } from "../../backup/index.js";
 import { parseTime } from "../../platform/base/index.js";
 import { badArguments, boolFlag, command, stringFlag, type Invocation } from "../cli/index.js";
 import { buildState, isBackup, openLocation, targetFlags, targetOf } from "./backup.js";
@@ -35,7 +35,7 @@ async function printBackup(location: string, invocation: EventsInvocation, print
   const target = targetOf(invocation.flagSet);
   if (changes || replay) {
     const { store, histories } = await openLocation(location, invocation);
-    const backup = { store, history: chooseHistory(histories, target.history) };
+    const backup = { store, history: currentHistory(histories, target) };
     if (changes) return printAllWrites(backup, printer);
     return printWritesSince(backup, { since: momentOf(since), until: momentOf(until) }, printer);
   }

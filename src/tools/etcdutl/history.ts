@@ -3,6 +3,8 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { crc32c } from "../../platform/native/index.js";
 import {
   Bucket,
+  checksumByScan,
+  type ChecksumRequest,
   RevisionKeyReader,
   type RecordVisitor,
   type ScanLimits,
@@ -51,6 +53,10 @@ class SequentialRecords {
       if (visitor.hasEnough === true) return true;
     }
     return records > 0;
+  }
+
+  checksumRecords(request: ChecksumRequest): Promise<number | undefined> {
+    return checksumByScan(this, request);
   }
 }
 

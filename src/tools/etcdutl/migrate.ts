@@ -90,7 +90,7 @@ async function readWalBatches(member: MemberPaths): Promise<Iterable<EntryBatch>
   const dir = member.walDir;
   if (!isEtcdTsMember(member)) return entriesAfter(dir, readEtcdLog(dir).snapshots.at(-1)?.index ?? 0);
   const replayed = new ReplayedLog();
-  const wal = await Wal.open({ dir, onDurable: () => {}, onFatal: () => {} });
+  const wal = await Wal.open({ dir, onFatal: () => {} });
   try {
     await wal.replay(replayed);
   } finally {

@@ -12,6 +12,7 @@ test("a gap reaches from the last replayable revision to the next snapshot, or t
     directories: [],
     head: null,
     isHeadCorrupt: false,
+    marks: [],
     snapshots: [at(1), at(30)],
     logs: [log(2, 10), log(21, 40)],
   };

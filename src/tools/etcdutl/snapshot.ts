@@ -1,4 +1,5 @@
 /** etcdutl snapshot: `status` describes a snapshot file, and `restore` creates a member's data directory from one. */
+import { createHash } from "node:crypto";
 import type { BackupKey } from "../../backup/index.js";
 import { bytesText, quoteText } from "../../platform/base/index.js";
 import type { BoltFile } from "../../storage/bolt/index.js";
@@ -8,12 +9,22 @@ import { decodeKeyValue } from "../../proto/index.js";
 import { restoreMember, type SnapshotSource } from "../../server/index.js";
 import { Bucket, metaKey, RevisionKeyReader } from "../../storage/backend/index.js";
 import { hasDigest } from "../../storage/snap/index.js";
-import { buildState, isBackup, listCommand, printRestored, targetFlags, targetOf, verifyCommand } from "./backup.js";
+import {
+  buildState,
+  isBackup,
+  listCommand,
+  printRestored,
+  supersedeLocation,
+  targetFlags,
+  targetOf,
+  verifyCommand,
+} from "./backup.js";
 import { checkDigest, databaseBytes, openChecked, requireFile } from "./database.js";
 import { keyFlag, keysOf } from "./encryption.js";
 import { eventsCommand } from "./events.js";
 import { toCommandError, withCommandErrors } from "./failure.js";
 import { Progress } from "./progress.js";
+import { bumpFlag, revisionAt } from "./revision-bump.js";
 import { salvageCommand } from "./salvage.js";
 import { show } from "./show.js";
 import { readSnapshotInput, withSnapshotInput } from "./snapshot-input.js";
@@ -53,8 +64,8 @@ function statusOf(file: BoltFile): Status {
 
 const statusCommand = command({
   use: "status <file>",
-  short: "Checks the structure of a snapshot, and summarizes its contents",
-  long: `Checks the structure of a snapshot, and summarizes its contents.
+  short: "Checks the structure and checksum of a snapshot, and summarizes its contents",
+  long: `Checks the structure and checksum of a snapshot, and summarizes its contents.
 
 The columns are a hash of the contents, the last revision, the number of keys, the size and the storage version.`,
   examples: {
@@ -71,6 +82,7 @@ The columns are a hash of the contents, the last revision, the number of keys, t
         (boltPath) => {
           const file = openChecked(boltPath);
           try {
+            if (hasDigest(boltPath)) checkDigest(boltPath);
             return { ...statusOf(file), totalSize: file.meta.highWater * file.meta.pageBytes };
           } finally {
             file.close();
@@ -105,19 +117,34 @@ async function verifiedSnapshot(
 /** etcd's default for --initial-memory-map-size. The flag has no effect in etcd-ts. */
 const mapBytes = 10_737_418_240;
 
+const locationFlag = {
+  "backup-to": stringFlag(
+    "The restored cluster's --backup-to. The backups that it already holds are marked as superseded",
+  ),
+};
+
+const shortHash = (text: string): string => createHash("sha256").update(text).digest("hex").slice(0, 16);
+
 const restoreCommand = command({
   use: "restore <snapshot or backup>",
   short: "Creates a member's data directory from a snapshot or a continuous backup",
   long: `Creates a member's data directory from a snapshot or a continuous backup.
 
 The result belongs to a new cluster. To restore several members, run it for each with the same backup,
---initial-cluster and --initial-cluster-token.`,
+--initial-cluster, --initial-cluster-token and --bump-revision.
+
+If the new cluster replaces one that has clients, pass the current time as --bump-revision. The revision then moves
+past all that they have seen, even after earlier restores. With any --bump-revision, a continuous backup is marked
+as superseded, and the new cluster can back up to the same location.`,
   examples: {
     "Restore a single member for local use": "etcdutl snapshot restore backup.db --data-dir local.etcd",
-    "Restore the first of three members, without letting revisions go back": [
+    "Replace a cluster of one member, without reusing revisions":
+      'etcdutl snapshot restore backup.db --bump-revision "$(date +@%s)" --mark-compacted',
+    "Do the same for the first of three members. The others need the same restore_time": [
+      "restore_time=$(date +@%s)",
       "etcdutl snapshot restore backup.db --name n1 --initial-advertise-peer-urls http://10.0.0.1:2380 \\",
       "  --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380 \\",
-      "  --initial-cluster-token restore-1 --bump-revision 1000000000 --mark-compacted",
+      '  --bump-revision "$restore_time" --mark-compacted',
     ],
   },
   flags: {
@@ -128,7 +155,7 @@ The result belongs to a new cluster. To restore several members, run it for each
       "default=http://localhost:2380",
     ),
     "initial-cluster-token": stringFlag(
-      "Text from which the new IDs are derived. Choose one that the cluster has never had",
+      "Text from which the new IDs are derived. Unless --bump-revision is a time, choose one that the cluster has never had",
       "etcd-cluster",
     ),
     "initial-advertise-peer-urls": stringFlag(
@@ -138,21 +165,25 @@ The result belongs to a new cluster. To restore several members, run it for each
     name: stringFlag("Which member of --initial-cluster to restore", "default"),
     "skip-hash-check": boolFlag("Do not verify the checksum. Needed for a member/snap/db file, which has none"),
     "initial-memory-map-size": uintFlag("Has no effect in etcd-ts", mapBytes),
-    "bump-revision": uintFlag(
-      "Add this number to the revision, so that clients never see it go back. Requires --mark-compacted",
+    "bump-revision": bumpFlag(
+      "Move the revision forward: by this number, or to the revision that stands for this time, such as @1797754655 or now. Requires --mark-compacted",
     ),
     "mark-compacted": boolFlag(
       "Treat all earlier revisions as compacted, so that watchers must read again. Requires --bump-revision",
     ),
   },
-  extensionFlags: { ...targetFlags, ...keyFlag },
+  extensionFlags: { ...targetFlags, ...locationFlag, ...keyFlag },
   run: async (invocation) => {
     const { args, flags } = invocation;
     const [path] = args;
     if (path === undefined || args.length !== 1) throw badArguments("snapshot restore requires exactly one argument");
-    const bumpRevision = flags["bump-revision"];
-    if (bumpRevision > 0 !== flags["mark-compacted"])
+    const bump = flags["bump-revision"];
+    if ((bump !== 0) !== flags["mark-compacted"])
       throw badArguments("--mark-compacted required if --revision-bump > 0");
+    const pairs = flags["initial-cluster"].split(",").toSorted();
+    const isAlone = pairs.every((pair) => pair.startsWith(`${flags.name}=`));
+    const bumpToRevision = typeof bump === "string" ? revisionAt(bump, { nowMs: Date.now(), isAlone }) : undefined;
+    const identity = { restore: shortHash(`${bumpToRevision ?? bump} ${pairs.join()}`), member: shortHash(flags.name) };
     const dataDir = flags["data-dir"] || `${flags.name}.etcd`;
     const walDir = flags["wal-dir"];
     const logFields = { path, "wal-dir": walDir || `${dataDir}/member/wal`, "data-dir": dataDir };
@@ -167,13 +198,20 @@ The result belongs to a new cluster. To restore several members, run it for each
     }
     const progress = new Progress("restoring the database");
     let bytes = 0;
-    let token = flags["initial-cluster-token"];
+    // Each restore with a time gets its own IDs, and a host that was given another time cannot join.
+    const tokenSuffix = bumpToRevision === undefined ? "" : ` ${bumpToRevision}`;
+    let token = flags["initial-cluster-token"] + tokenSuffix;
     let printSummary = (): void => {};
     const fromBackup: SnapshotSource = async (dir, use) => {
-      const state = await buildState(path, invocation, target, dir, progress.update);
+      const state = await buildState(path, invocation, target, dir, {
+        onProgress: progress.update,
+        identity,
+        bumpToRevision,
+      });
       const { environment, keys, consistentIndex } = await state.builder.finishDatabase();
       // This token keeps members of the old cluster, and hosts that restored a different state, out of the new cluster.
-      if (!invocation.flagSet.isChanged("initial-cluster-token")) token = `${state.history} ${consistentIndex}`;
+      if (!invocation.flagSet.isChanged("initial-cluster-token"))
+        token = `${state.history} ${consistentIndex}${tokenSuffix}`;
       printSummary = () => printRestored(invocation, state, keys);
       await use({ ...environment, token });
     };
@@ -185,14 +223,16 @@ The result belongs to a new cluster. To restore several members, run it for each
       await use({ file, fileBytes: bytes, token }).finally(() => file.close());
     };
     log("info", "restoring snapshot", logFields);
+    let clusterId: bigint;
     try {
-      await restoreMember(isContinuousBackup ? fromBackup : fromFile, {
+      clusterId = await restoreMember(isContinuousBackup ? fromBackup : fromFile, {
         dataDir,
         walDir,
         name: flags.name,
         initialCluster: flags["initial-cluster"],
         advertisedUrls: flags["initial-advertise-peer-urls"],
-        bumpRevision,
+        bumpRevision: typeof bump === "number" ? bump : 0,
+        bumpToRevision,
         onProgress: (done) => progress.update(done, bytes),
       });
     } catch (error) {
@@ -200,6 +240,13 @@ The result belongs to a new cluster. To restore several members, run it for each
     } finally {
       progress.end();
     }
+    // A restore without a bump has no clients to keep, so it is a test or an inspection.
+    const locations = [
+      isContinuousBackup && bump !== 0 ? path : "",
+      invocation.flagSet.values(locationFlag)["backup-to"],
+    ];
+    for (const location of new Set(locations.filter(Boolean)))
+      await supersedeLocation(location, invocation, { ...identity, cluster: clusterId.toString(16) });
     log("info", "restored snapshot", { ...logFields, "initial-cluster-token": token });
     printSummary();
   },

@@ -30,8 +30,6 @@ export async function runController(api: KubernetesApi, members: Members, checks
 /** Takes at most one step. Returns what the controller waits for, or null if nothing. */
 async function reconcile(api: KubernetesApi, members: Members, checksum: string): Promise<string | null> {
   const set = await api.statefulSet();
-  if (set.checksum === undefined)
-    return "the StatefulSet is from an earlier chart; if its update was rejected, set legacyMembers (docs/operation.md#rolling-upgrade)";
   // During an upgrade, this leaves the work to the new controller. An image that cannot run thus restarts no member.
   if (set.checksum !== checksum) return "the StatefulSet has other values than this controller";
   if (set.mode === "paused") return "the StatefulSet is being deleted, or its replicas differ from the value `members`";

@@ -15,7 +15,7 @@ export interface Report {
   readonly isLeader: boolean;
   /** Number of voters and learners in its cluster. */
   readonly memberCount: number;
-  /** The identity of its history (docs/divergence.md). Empty if it has none. */
+  /** The identity of its history (docs/corruption.md). Empty if it has none. */
   readonly history: readonly string[];
 }
 

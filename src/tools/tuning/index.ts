@@ -1,6 +1,6 @@
 /**
  * The rules of docs/tuning.md, from which `etcdutl disk-check`, `etcdctl doctor` and `etcd-bench --tune` derive their
- * advice. Each passes what it has measured.
+ * verdicts and advice. Each passes what it has measured.
  *
  * Thread: the caller's. All functions are pure.
  *
@@ -10,11 +10,21 @@
  *   const { value, reason } = timing["election-timeout"];
  */
 export {
+  diskVerdictOf,
+  diskVerdictTexts,
+  p99SamplesMin,
+  syncBudgetMs,
+  syncCountsOf,
+  tailSamplesMin,
+  worstDiskVerdict,
+  type SyncCounts,
+} from "./disk.js";
+export {
   catchUpEntriesKept,
   recommendCatchUpEntries,
   recommendSnapshotCount,
   retainedBytes,
   type RaftLogLoad,
 } from "./retention.js";
-export { defaultSettings, syncBudgetMs, timeText, type Advice, type RaftSettings } from "./settings.js";
-export { failoverMs, heartbeatMsMax, recommendTiming } from "./timing.js";
+export { defaultSettings, timeText, type Advice, type RaftSettings } from "./settings.js";
+export { electionMsMax, failoverMs, heartbeatMsMax, heartbeatsPerElectionMin, recommendTiming } from "./timing.js";

@@ -8,9 +8,6 @@ export const defaultSettings = {
 };
 export type RaftSettings = Readonly<typeof defaultSettings>;
 
-/** Limits on the p99 of a WAL sync: the one that an NVMe disk meets, and etcd's requirement for any disk. */
-export const syncBudgetMs = { nvme: 1, general: 10 } as const;
-
 export interface Advice {
   readonly value: number;
   /** The rule and the measurement that determined the value, in full sentences. */

@@ -16,7 +16,9 @@ interface Delays {
 
 type TimingFlag = "heartbeat-interval" | "election-timeout";
 
-const electionMsMax = 50_000;
+/** The longest timeout, and its lowest ratio to the heartbeat interval, with which a member starts. */
+export const electionMsMax = 50_000;
+export const heartbeatsPerElectionMin = 5;
 /** Twice the time after which Linux first retransmits a TCP segment. */
 const electionMsMin = 400;
 const heartbeatsPerElection = 10;

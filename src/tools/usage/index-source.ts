@@ -1,7 +1,14 @@
 /** Reads sizes with the Usage.List RPC of etcd-ts. */
 import type { EtcdClient } from "../../client/index.js";
-import { usageRpc } from "../../proto/index.js";
-import { noUsage, type Batch, type Query, type Source } from "./source.js";
+import { usageRpc, type UsageChild } from "../../proto/index.js";
+import { noUsage, type Batch, type Child, type Query, type Source } from "./source.js";
+
+const childOf = ({ name, isGroup, usage = noUsage }: UsageChild): Child => ({
+  name,
+  isGroup,
+  isEstimate: false,
+  ...usage,
+});
 
 export class IndexSource implements Source {
   readonly name = "index";
@@ -18,9 +25,10 @@ export class IndexSource implements Source {
     const { deadline, signal, ...fields } = this.#query;
     const request = { ...fields, start: start ?? undefined };
     const response = await this.#client.invoke(usageRpc.List, request, { deadline, signal });
-    const { header, children, ungrouped = noUsage, total = noUsage, next, isRestricted } = response;
+    const { header, children, largest, ungrouped = noUsage, total = noUsage, next, isRestricted } = response;
     return {
-      children: children.map(({ name, isGroup, usage = noUsage }) => ({ name, isGroup, isEstimate: false, ...usage })),
+      children: children.map(childOf),
+      largest: largest.map(childOf),
       ungrouped,
       totalKeys: total.keys,
       totalBytes: total.bytes,

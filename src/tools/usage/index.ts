@@ -13,5 +13,13 @@
  *   const summary = await usage.summary({ prefix, history: true, deadline });  // groups, largest first
  *   for (const caveat of caveatsOf(summary)) console.warn(caveat);
  */
-export { caveatsOf, sumOf, UsageReader, weightOf, type UsageSummary } from "./usage-reader.js";
+export {
+  caveatsOf,
+  largestOf,
+  remainderText,
+  sumOf,
+  UsageReader,
+  weightOf,
+  type UsageSummary,
+} from "./usage-reader.js";
 export type { Usage } from "./source.js";

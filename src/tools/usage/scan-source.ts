@@ -61,6 +61,8 @@ export class ScanSource implements Source {
         bytes: kv.key.length + kv.value.length,
       };
     });
+    const singles = this.#query.largest === 0 ? [] : children;
+    const largest = singles.map((child, i) => ({ ...child, name: Uint8Array.from(kvs[i]!.key), isGroup: false }));
     this.#account(children);
     let next: Uint8Array | null = more ? Buffer.concat([kvs.at(-1)!.key, firstKey]) : null;
     const last = children.at(-1);
@@ -81,6 +83,7 @@ export class ScanSource implements Source {
     return {
       children: groupsOnly ? children.filter(({ isGroup }) => isGroup) : children,
       ungrouped: { ...noUsage, keys: unlisted.length, bytes: bytesIn(unlisted) },
+      largest,
       totalKeys: start === null ? count : null,
       totalBytes: null,
       revision: header?.revision ?? 0,

@@ -18,6 +18,8 @@ export interface Query {
   /** Whether keys that belong to no group are summed instead of being listed. */
   readonly groupsOnly: boolean;
   readonly history: boolean;
+  /** Number of largest keys to find, both in all groups together and outside them. */
+  readonly largest: number;
   readonly serializable: boolean;
   /** A `performance.now()` timestamp. */
   readonly deadline: number;
@@ -28,6 +30,8 @@ export interface Query {
 export interface Batch {
   readonly children: readonly Child[];
   readonly ungrouped: Usage;
+  /** Single keys, which include the largest ones of this batch. */
+  readonly largest: readonly Child[];
   /** The keys under the whole prefix, and their bytes. Null where this batch cannot tell. */
   readonly totalKeys: number | null;
   readonly totalBytes: number | null;

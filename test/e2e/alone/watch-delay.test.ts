@@ -6,13 +6,12 @@
  * On a shared disk, one fsync can exceed the whole limit, with etcd too. The member's data is therefore on a tmpfs.
  */
 import { test } from "node:test";
-import { SmallDisk, temporaryDirOf } from "../../support/index.js";
+import { SmallDisk, temporaryDirOf, isLongRun } from "../../support/index.js";
 import { etcdSuitePasses, namespacesSkip } from "../etcd-suite.js";
 
-const selection =
-  process.env["LONG"] === "1"
-    ? { only: "^TestWatchDelay", passedMin: 15 }
-    : { only: "^TestWatchDelayForEvent$/^NoTLS$", passedMin: 2 };
+const selection = isLongRun()
+  ? { only: "^TestWatchDelay", passedMin: 15 }
+  : { only: "^TestWatchDelayForEvent$/^NoTLS$", passedMin: 2 };
 
 test("etcd's watch delay tests pass", { skip: namespacesSkip }, async (t) => {
   const disk = SmallDisk.mount(temporaryDirOf(t), 4096);

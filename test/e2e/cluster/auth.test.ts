@@ -152,7 +152,7 @@ etcdTest(
     }
     await ours.call("Auth/RoleAdd", { name: "concurrent" });
     for (const range of [long, { key: long.key }]) await grant(ours, "concurrent", 2, range);
-    await assert.rejects(grant(ours, "concurrent", 0, { key: long.key }), /revoke the range first/);
+    await assert.rejects(grant(ours, "concurrent", 0, { key: long.key }), /first run: etcdctl role revoke-permission/);
     const others = Array.from({ length: 11 }, (_, i) => ({ key: base64(`z${i}`) }));
     await Promise.all([...others, long].map((range) => grant(ours, "concurrent", 0, range)));
     // This must be the first grant that is reported.
@@ -183,7 +183,7 @@ test("a restarted member accepts only the valid tokens that were issued while it
     await assert.rejects(callAt(late.clientPort, "KV/Range", range, token), /invalid auth token/);
 });
 
-test("a received snapshot invalidates the tokens of deleted users and of changed passwords", async (t) => {
+test("a received snapshot invalidates the tokens of deleted users, of changed passwords, and from before auth disable", async (t) => {
   const [ours, network] = [ourCommand(), new FaultyNetwork()];
   const flags = ["--bcrypt-cost=4", "--snapshot-count=50", "--snapshot-catchup-entries=5", ...stableLeaderFlags];
   const cluster = await Cluster.start([ours, ours, ours], flags, { network });
@@ -195,8 +195,8 @@ test("a received snapshot invalidates the tokens of deleted users and of changed
     await leader.call("Auth/UserGrantRole", { user: name, role: "root" });
   }
   await late.call("Auth/AuthEnable", {});
-  const root = await logInAt(late, "root");
-  const revoked = [await logInAt(late, "changed"), await logInAt(late, "deleted")];
+  let root = await logInAt(late, "root");
+  const revoked = [root, await logInAt(late, "changed"), await logInAt(late, "deleted")];
 
   for (const { peerUrl } of cluster.members) {
     network.cut(late.peerUrl, peerUrl);
@@ -205,6 +205,9 @@ test("a received snapshot invalidates the tokens of deleted users and of changed
   const key = base64("a");
   await callAt(leader.clientPort, "Auth/UserChangePassword", { name: "changed", password: "two" }, root);
   await callAt(leader.clientPort, "Auth/UserDelete", { name: "deleted" }, root);
+  await callAt(leader.clientPort, "Auth/AuthDisable", {}, root);
+  await leader.call("Auth/AuthEnable", {});
+  root = await logInAt(leader, "root");
   for (let i = 0; i < 200; i++) await callAt(leader.clientPort, "KV/Put", { key }, root);
   const isTruncation = (line: string): boolean => Number(/"snapshot-index":(\d+)/.exec(line)?.[1]) > 100;
   await until(() => leader.member!.log.some(isTruncation), "the leader truncates its log");
@@ -212,7 +215,7 @@ test("a received snapshot invalidates the tokens of deleted users and of changed
   await network.refuseConnections(leader.peerUrl, () => network.refuseConnections(late.peerUrl, async () => {}));
   network.heal();
   await late.member!.waitForLog("applied snapshot");
-  await callAt(late.clientPort, "KV/Range", { key }, root);
+  await callAt(late.clientPort, "KV/Range", { key }, await logInAt(late, "root"));
   for (const token of revoked)
     await assert.rejects(callAt(late.clientPort, "KV/Range", { key }, token), /invalid auth token/);
 });

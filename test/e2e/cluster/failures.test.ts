@@ -1,6 +1,6 @@
 /**
- * Tests the failures described in docs/failures.md and docs/disk.md. Clients must see what the page says, and no
- * data may be lost.
+ * Tests the failures described in docs/troubleshooting.md and docs/maintenance.md. Clients must see what the pages
+ * say, and no acknowledged write may be lost.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -24,6 +24,7 @@ import {
   until,
   type ClusterMember,
   type JsonObject,
+  isLongRun,
 } from "../../support/index.js";
 import { underStrace } from "./faults.js";
 import { ConsistencyChecker } from "./consistency-checker.js";
@@ -173,7 +174,7 @@ describe("a cluster", () => {
     const network = new FaultyNetwork();
     const cluster = await startThree(t, ["--snapshot-count=100", "--snapshot-catchup-entries=10"], network);
     const value = base64(Buffer.alloc(1_000_000, "x"));
-    const megabytes = process.env["LONG"] === undefined ? 25 : 1_000;
+    const megabytes = !isLongRun() ? 25 : 1_000;
     for (let i = 0; i < megabytes; i++)
       await cluster.members[0]!.callWithRetry("KV/Put", { key: base64(`large/${i}`), value });
     // These writes truncate the Raft log, so that a new member needs a snapshot.

@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { diskAlarmIdOf } from "../../../src/state/membership/index.js";
 import { encodePutRequest, encodeTxnRequest } from "../../../src/proto/index.js";
 import { volumeSpaceSync } from "../../../src/storage/backend/index.js";
 import {
@@ -20,6 +21,7 @@ import {
   until,
   type ClusterMember,
   type JsonObject,
+  skipUnlessLong,
 } from "../../support/index.js";
 import { offlineMessage } from "./offline.js";
 
@@ -116,6 +118,35 @@ test(
   }),
 );
 
+test(
+  "a disk alarm is listed under its member, is cleared however late it comes, and leaves a client's alarm active",
+  withCluster(1, [], async ({ member, disk }) => {
+    const id = String(await member.id());
+    const own = { memberID: id, alarm: 1 };
+    const count = (text: string): number => member.member!.log.filter((line) => line.includes(text)).length;
+    // This stands for a proposal that has been delayed until after the shortage.
+    await member.call("Maintenance/Alarm", { ...own, action: 1, memberID: String(diskAlarmIdOf(BigInt(id))) });
+    await until(async () => (await alarmsOf(member)).length === 0, "the end of the late alarm");
+
+    const freeSpace = leave(disk, 2);
+    assert.deepEqual(await upload(member, 500), [noSpaceText]);
+    assert.deepEqual(await alarmsOf(member), [own]);
+    assert.deepEqual((await member.call("Maintenance/Status"))["errors"], [`memberID:${id} alarm:NOSPACE`]);
+    const raised = count("raising alarm");
+    assert.deepEqual((await member.call("Maintenance/Alarm", { ...own, action: 2 }))["alarms"], [own]);
+    await until(async () => count("raising alarm") > raised, "the return of the alarm");
+
+    await member.call("Maintenance/Alarm", { ...own, action: 1 });
+    assert.deepEqual(await alarmsOf(member), [own]);
+    const cleared = count("clearing alarm");
+    freeSpace();
+    await until(async () => count("clearing alarm") > cleared, "the end of the disk alarm");
+    assert.deepEqual(await alarmsOf(member), [own]);
+    await member.call("Maintenance/Alarm", { ...own, action: 2 });
+    await member.put("key", "value");
+  }),
+);
+
 /** Starts members that have a volume each. Returns null if the machine cannot mount them. */
 async function startOnEqualVolumes(t: TestContext, count: number, megabytes = 100): Promise<Cluster | null> {
   const prepare = async (member: ClusterMember): Promise<void> => {
@@ -208,7 +239,7 @@ for (const [count, tierTest] of [
   tierTest(
     `a delete that would overfill the volumes of ${count} is rejected, and smaller ones free them`,
     async (t) => {
-      if (count > 1 && process.env["LONG"] !== "1") return t.skip("LONG=1 runs it");
+      if (count > 1 && skipUnlessLong) return t.skip(skipUnlessLong);
       const cluster = await startOnEqualVolumes(t, count, 50);
       if (cluster === null) return t.skip("cannot mount a disk on this machine");
       const member = cluster.members[0]!;

@@ -30,7 +30,7 @@ test("the page's commands switch a cluster to etcd-ts and back, in place and by 
   const [compare = ""] = await section("Switch in place");
   const [convert = ""] = await section("Switch back");
   // convert.test.ts runs the one remaining block.
-  assert.equal((await blocksOf("migrate.md", "sh")).length, 8);
+  assert.equal((await blocksOf("migrate.md", "sh")).length, 11);
   await Promise.all(
     hosts.map((host) => operator.serve(host, binaries.etcd, configureOn(host), shellOn(host), startService)),
   );

@@ -16,15 +16,7 @@ import {
   freePorts,
   metricBecomes,
 } from "../../support/index.js";
-import {
-  ourCommand,
-  previousServer,
-  stableLeaderFlags,
-  test,
-  until,
-  type ClusterMember,
-  type SmallDisk,
-} from "../../support/index.js";
+import { ourCommand, stableLeaderFlags, test, until, type ClusterMember, type SmallDisk } from "../../support/index.js";
 import { offlineMessage, writeUntilOffline } from "./offline.js";
 
 const ours = ourCommand();
@@ -115,8 +107,9 @@ test("a member that has fallen behind disconnects its clients, says why, and ret
   otherProgram.close();
   assert.equal(await firstValue(full), "new");
   for await (const { events } of watch) if (events.length > 0) break;
-  const waiter = await full.call("KV/Range", { key: base64("lock/7") });
-  assert.equal(waiter["count"], "1", "the disconnected caller keeps its place in the lock's queue");
+  const hasLeft = async (): Promise<boolean> =>
+    (await full.call("KV/Range", { key: base64("lock/7") }))["count"] === undefined;
+  await until(hasLeft, "the deletion of the disconnected caller's key");
 });
 
 test("a member sends its idle clients a GOAWAY before it goes offline", async (t) => {
@@ -188,23 +181,4 @@ extendedTest("a full member that cannot reach a peer raises no alarm", async (t)
     full.member!.log.filter((line) => line.includes("raising alarm")),
     [],
   );
-});
-
-/** The last release that forwards calls through the peer port. Building it takes minutes. */
-const forwardingRelease = "5cfd5772";
-
-extendedTest(`a full member of ${forwardingRelease} does not harm upgraded peers, and can be upgraded`, async (t) => {
-  const previous = process.env["LONG"] === "1" ? await previousServer(forwardingRelease) : null;
-  if (previous === null) return t.skip("LONG=1 runs it, in a clone that has the commit");
-  const site = await start(t, [[previous], ours, ours]);
-  if (site === null) return;
-  const { full, disk, metricsPort, leader } = site;
-  disk.fill();
-  await metricBecomes(metricsPort, "etcd_disk_space_low", 1);
-  await assert.rejects(full.put("key", "rejected"), /database space exceeded/);
-  await leader.put("key", "new");
-  await full.member!.stop();
-  disk.resize(1000);
-  full.launch(ours, `${full.name}=${full.peerUrl}`);
-  assert.equal(await firstValue(full), "new");
 });

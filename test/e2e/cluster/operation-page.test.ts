@@ -27,9 +27,14 @@ test("the page's commands start three members, replace a dead one, and move anot
     await dir.remove();
   });
   const server = ourCommand().join(" ");
-  const [, , status = ""] = await blocksOf("operation.md", "sh", "Run a three-member cluster");
+  const [health = ""] = await blocksOf("installation.md", "sh", "Test the cluster");
   await Promise.all(hosts.map((host) => operator.serve(host, server, configureOn(host), shellOn(host), startService)));
-  assert.equal((await operator.runCommands(1, status)).match(/^│ \S+:2379 /gm)?.length, 3);
+  assert.equal(
+    (await operator.runCommands(1, "export ETCDCTL_ENDPOINTS=10.0.0.1:2379", `{ ${health} } 2>&1`)).match(
+      / is healthy: /g,
+    )?.length,
+    3,
+  );
 
   const onThird = memberVariables(3);
   await operator.runCommands(3, onThird, "etcdctl put kept value");
@@ -54,7 +59,10 @@ test("the page's commands start three members, replace a dead one, and move anot
   await operator.runCommands(4, configureOn(4));
   const onFourth = memberVariables(4, [1, 2]);
   await assert.rejects(operator.runCommands(4, onFourth, replace.replace("n3", "absent")), "the exit status is kept");
-  const progress = (await replaceThird(4, onFourth)).replaceAll(/^(Retrying|.* to (catch up|respond|reach)).*\n/gm, "");
+  const progress = (await replaceThird(4, onFourth)).replaceAll(
+    /^(Retrying|.* to (catch up|respond|reach|obtain)).*\n/gm,
+    "",
+  );
   await assertShownOutput(["operation.md", "Replace a member"], progress);
   assert.match(await operator.runCommands(4, "cat /var/lib/member-add.txt"), /^Member +\w+ replaced by/m);
   await operator.serving.get(3)!.exited;

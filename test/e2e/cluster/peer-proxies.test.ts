@@ -1,4 +1,4 @@
-/** Tests a cluster whose members reach each other through nginx or HAProxy, configured as docs/failures.md shows. */
+/** Tests a cluster whose members reach each other through nginx or HAProxy, as docs/troubleshooting.md shows. */
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { connect } from "node:net";

@@ -15,7 +15,10 @@ const section = (heading: string): Promise<readonly string[]> => blocksOf("recov
 const [preserve = ""] = await section("Prepare");
 const [check = "", force = ""] = await section("Continue from one member");
 const [status = "", fromDatabase = ""] = await section("Start from a database file");
-const [restore = ""] = (await section("Restore from a snapshot")).map(withoutTls);
+const [variables = ""] = (await section("Restore a cluster")).map(withoutTls);
+const [restoreOnHost = ""] = await section("Restore from a snapshot");
+/** Restores a host that is the only one. */
+const restore = `${variables.replace(/^echo.*\n/m, "")}${restoreOnHost}`;
 /** It runs in a new shell, so it repeats the list of members. */
 const startRestored = [restore.split("\n")[0], ...(await section("Start the restored members"))].join("\n");
 const [salvage = ""] = await section("An entry cannot be applied");
@@ -78,8 +81,8 @@ class Runbook {
   }
 }
 
-test("every command block of the page is run here", async () => {
-  assert.equal((await blocksOf("recovery.md", "sh")).length, 10);
+test("every command block of the page is run here or in backup.test.ts", async () => {
+  assert.equal((await blocksOf("recovery.md", "sh")).length, 14);
 });
 
 test("a cluster recovers from one member, from a database file, and from a snapshot", { skip }, async (t) => {
@@ -103,8 +106,9 @@ test("a cluster recovers from one member, from a database file, and from a snaps
 
   await runbook.stop();
   const saved = await runbook.runCommands(1, "gzip -c /var/lib/saved | base64");
+  const printed = await runbook.runCommands(1, variables);
   for (const host of hosts)
-    await runbook.runCommands(host, `echo '${saved}' | base64 -d > /var/lib/snapshot.db`, restore);
+    await runbook.runCommands(host, `echo '${saved}' | base64 -d > /var/lib/snapshot.db`, printed, restoreOnHost);
   await Promise.all(hosts.map((host) => runbook.serve(host, startRestored)));
   await runbook.assertRecovered(["a"]);
 });
@@ -140,8 +144,14 @@ test("a cluster that an entry has stopped recovers every write before that entry
   assert.match(salvaged, new RegExp(`lacks.*"first-index": ?${index}, ?"last-index": ?${index + 1}`));
   await assert.rejects(salvageBefore(index), { stdout: /already exists/ });
   const saved = await runbook.runCommands(3, "gzip -c /var/lib/snapshot.db | base64");
+  const printed = await runbook.runCommands(1, variables);
   for (const host of hosts)
-    await runbook.runCommands(host, `echo '${saved}' | base64 -d | gunzip > /var/lib/snapshot.db`, restore);
+    await runbook.runCommands(
+      host,
+      `echo '${saved}' | base64 -d | gunzip > /var/lib/snapshot.db`,
+      printed,
+      restoreOnHost,
+    );
   await Promise.all(hosts.map((host) => runbook.serve(host, startRestored)));
   await runbook.assertRecovered(["a", "b", "c"]);
 });

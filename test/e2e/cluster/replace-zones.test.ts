@@ -4,7 +4,15 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { chooseSeed, clientv3Program, Cluster, FaultyNetwork, ourCommand, until } from "../../support/index.js";
+import {
+  chooseSeed,
+  clientv3Program,
+  Cluster,
+  FaultyNetwork,
+  ourCommand,
+  until,
+  isLongRun,
+} from "../../support/index.js";
 import type { ClusterMember, JsonObject } from "../../support/index.js";
 import { Clientv3Calls } from "./clientv3-calls.js";
 import { ConsistencyChecker } from "./consistency-checker.js";
@@ -109,7 +117,7 @@ async function run(
 for (const layout of layouts) {
   for (const step of steps) {
     const isQuick = layout === layouts[0] && step === "in the joint configuration";
-    if (!isQuick && process.env["LONG"] !== "1") continue;
+    if (!isQuick && !isLongRun()) continue;
     test(`a replacement keeps the cluster available and linearizable if ${layout.name} ${step}`, async (t) => {
       if (program === null) return t.skip("needs Go");
       const network = new FaultyNetwork();

@@ -115,8 +115,8 @@ test("a joint configuration survives a restart and --force-new-cluster, and is n
   await command.kill();
   await added.member!.kill();
   assert.equal((await etcdctl(old, "member", "list", "--consistency=s")).match(/replac.*, false$/gm)?.length, 2);
-  const snapshot = `${old.dataDir}.db`;
-  await etcdctl(old, "snapshot", "save", snapshot);
+  const snapshot = `${old.dataDir}.db.stale`;
+  await etcdctl(old, "snapshot", "save", `${old.dataDir}.db`);
   // Its successor is unreachable, so a graceful shutdown would wait for it.
   await old.member!.waitForLog("stepping down");
   await old.member!.stop();
@@ -210,7 +210,7 @@ test("etcd members prevent a replacement, are kept out during one, and can join 
   await a.put("kept", "value");
   const added = await spareMember(cluster);
   const replace = (id: string, at = a): ReplaceCommand => new ReplaceCommand(cluster, id, added, [endpointsFlag([at])]);
-  await replace(aId).fails(new RegExp(`member ${old.name} runs etcd or an earlier release.*member add --learner`));
+  await replace(aId).fails(new RegExp(`member ${old.name} runs etcd.*member add --learner`));
   await replace(aId, old).fails(/cannot replace the member in one step.*member add --learner/);
 
   await old.member!.kill();

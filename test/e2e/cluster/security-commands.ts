@@ -1,11 +1,21 @@
-/** The commands under "A secure cluster in ten commands" in docs/security.md. */
+/** Commands that form a secure cluster without a service, from the certificates of docs/installation.md. */
 import { blocksOf, type Host } from "./operator.js";
 
-const commandsIn = (block: string): readonly string[] => block.trimEnd().split(/(?<!\\)\n/);
-const blocks = await blocksOf("security.md", "sh", "A secure cluster in ten commands");
-const [certificates = [], [start = ""] = [], users = []] = blocks.map(commandsIn);
-export { certificates, users };
+const [create = ""] = await blocksOf("installation.md", "sh", "Create the certificates");
+export const certificates: readonly string[] = create.trimEnd().split(/(?<!\\)\n/);
 
-/** Adapts the first host's start command to another host. As the page says, only the name and address differ. */
+export const users: readonly string[] = [
+  "export ETCDCTL_ENDPOINTS=https://10.0.0.1:2379,https://10.0.0.2:2379,https://10.0.0.3:2379",
+  "export ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=root.crt ETCDCTL_KEY=root.key",
+  "etcdctl user add root --no-password",
+  "etcdctl auth enable",
+];
+
 export const startOn = (host: Host): string =>
-  start.replace("--name n1", `--name n${host}`).replaceAll("-urls https://10.0.0.1:", `-urls https://10.0.0.${host}:`);
+  `etcd --name n${host} \\
+  --initial-cluster n1=https://10.0.0.1:2380,n2=https://10.0.0.2:2380,n3=https://10.0.0.3:2380 \\
+  --listen-peer-urls https://10.0.0.${host}:2380 --initial-advertise-peer-urls https://10.0.0.${host}:2380 \\
+  --listen-client-urls https://10.0.0.${host}:2379 --advertise-client-urls https://10.0.0.${host}:2379 \\
+  --cert-file member.crt --key-file member.key --trusted-ca-file ca.crt --client-cert-auth \\
+  --peer-cert-file member.crt --peer-key-file member.key --peer-trusted-ca-file ca.crt --peer-client-cert-auth \\
+  --peer-cert-allowed-cn etcd`;

@@ -8,9 +8,10 @@ import { packageRoot } from "../../support/index.js";
 import { blocksOf, type Host } from "./operator.js";
 
 const packageUnit = await readFile(join(packageRoot, "scripts", "release", "debian", "etcd.service"), "utf8");
-const [archiveUnit = ""] = await blocksOf("operation.md", "sh", "systemd");
+const [archiveUnit = ""] = await blocksOf("installation.md", "sh", "systemd");
 const [setUpShell = ""] = await blocksOf("operation.md", "sh", "Set up the shell");
-const [configure = "", start = ""] = await blocksOf("operation.md", "sh", "Run a three-member cluster");
+const [configure = ""] = await blocksOf("installation.md", "sh", "Form a cluster without TLS");
+const [start = ""] = await blocksOf("installation.md", "sh", "Start the member");
 
 /** Returns a `systemctl` function. A start reads the settings at once, and the member replaces the shell at its end. */
 function systemctlFor(unit: string): string {

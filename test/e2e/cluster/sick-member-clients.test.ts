@@ -13,6 +13,7 @@ import {
   temporaryDirOf,
   until,
   type ClusterMember,
+  isLongRun,
 } from "../../support/index.js";
 import { volatileDiskSkip } from "../power-loss/volatile-disk.js";
 import { SickCluster, sicknesses } from "./sick-cluster.js";
@@ -66,7 +67,7 @@ extendedTest(
     const namesOf = (objects: readonly Named[]): string[] => objects.map(({ metadata }) => metadata.name);
 
     const [sick, other] = machines.cluster.members as [ClusterMember, ClusterMember];
-    for (const [sickness, metric] of process.env["LONG"] === "1" ? injected : injected.slice(0, 2)) {
+    for (const [sickness, metric] of isLongRun() ? injected : injected.slice(0, 2)) {
       await machines.inject(sick, sickness);
       // A stalled disk is noticed only when there is something to write.
       await other.callWithRetry("Lease/LeaseGrant", { TTL: "3600" });

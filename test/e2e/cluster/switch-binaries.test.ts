@@ -124,16 +124,3 @@ test(`a cluster of ${previousRelease} is upgraded one member at a time, and its 
   );
   assert.equal((await site.read(ours)).hash, hash);
 });
-
-/** The last release with the previous consensus core. Building it takes minutes. */
-const previousCore = "33da3377";
-
-test(
-  `a cluster of ${previousCore} is upgraded one member at a time`,
-  { skip: process.env["LONG"] !== "1" && "LONG=1 runs it" },
-  async (t) => {
-    const previous = await previousServer(previousCore);
-    if (previous === null) return t.skip(`this clone lacks commit ${previousCore}`);
-    await rollUnderLoad(t, [previous], [{ command: ours }], shortLog);
-  },
-);

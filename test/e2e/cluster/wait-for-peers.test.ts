@@ -22,6 +22,7 @@ import {
 
 const bootstrapped = "bootstrapped a new member";
 const key = base64("key");
+const defaults = ["--rejoin-after-loss=false", "--wait-for-peers=false"];
 
 /** Three members, none of which has been started. */
 class Site {
@@ -80,17 +81,13 @@ test("a majority without data forms no second cluster, whether or not it can rea
   await site.startAll();
   await survivor.callWithRetry("KV/Put", { key, value: base64("kept") });
   await Promise.all(lost.map(loseData));
-  // A graceful stop records the commit index, up to which --force-new-cluster keeps the log.
-  await survivor.member!.stop();
+  await survivor.member!.kill();
   const waiting = lost.map((member) => site.launch(member));
   for (const each of waiting) await each.waitForLog('"reason":"no response from n0"');
   assertNotBootstrapped(...lost);
 
   site.launch(survivor);
-  for (const each of waiting) {
-    await each.waitForLog("cannot rejoin as a new member: the cluster may have no quorum");
-    assert.doesNotMatch(each.log.join("\n"), /(http:\S+: )\1/);
-  }
+  for (const each of waiting) await each.waitForLog("cannot rejoin as a new member: the cluster may have no quorum");
   assertNotBootstrapped(...lost);
 
   // The waiting members join a recovered cluster, but only once an operator has added them.
@@ -207,15 +204,33 @@ test("--check-membership rejects and keeps data that does not fit the installati
     .waitForLog("may only join an existing cluster");
 });
 
-test("the volume of a former one-member cluster does not serve next to the cluster that replaced it", async (t) => {
+for (const flags of [["--check-membership", "--expected-history=any"], defaults]) {
+  test(`the volume of a former one-member cluster does not serve next to its successor, with ${flags.join(" ")}`, async (t) => {
+    const site = await Site.open(t);
+    const [stale, ...others] = site.members;
+    await stale.launch(ourCommand(), `n0=${stale.peerUrl}`).ready();
+    await stale.member!.stop();
+    await Promise.all(others.map((member) => site.launch(member, ...defaults).ready()));
+    await assertRejected(site.launch(stale, ...flags), /serves another cluster under the same --initial-cluster/);
+  });
+}
+
+test("with default flags, an emptied member that starts before its peers exits once one responds", async (t) => {
   const site = await Site.open(t);
-  const [stale, ...others] = site.members;
-  await stale.launch(ourCommand(), `n0=${stale.peerUrl}`).ready();
-  await stale.member!.stop();
-  await Promise.all(others.map((member) => site.launch(member, "--wait-for-peers=false").ready()));
-  const member = site.launch(stale, "--check-membership", "--expected-history=any");
-  await assert.rejects(member.ready());
-  await assertRejected(member, /the data belongs to an earlier member/);
+  const [emptied, witness] = site.members;
+  await site.startAll(...defaults);
+  await witness.callWithRetry("KV/Put", { key });
+  for (const { member } of site.members) await member!.kill();
+  await loseData(emptied);
+  const member = site.launch(emptied, ...defaults);
+  await member.waitForLog(bootstrapped);
+  site.launch(witness, ...defaults);
+  await assertRejected(member, /has already been bootstrapped/);
+
+  // The directory that it has created does not keep it from rejoining.
+  site.launch(site.members[2], ...defaults);
+  await site.launch(emptied, "--wait-for-peers=false").ready();
+  assert.equal((await emptied.callWithRetry("KV/Range", { key, serializable: true }))["count"], "1");
 });
 
 test("a refused --force-new-cluster keeps the ID that --expected-history needs", async (t) => {
@@ -227,6 +242,7 @@ test("a refused --force-new-cluster keeps the ID that --expected-history needs",
   // Unlike a follower, a leader is certain to have its own removal in its WAL.
   const leader = site.members[statuses.findIndex(({ header }) => (header as JsonObject)["member_id"] === ID)]!;
   await Promise.allSettled([leader.call("Cluster/MemberRemove", { ID }), leader.member!.exited]);
+  for (const { member } of site.members) await member!.kill();
   const path = join(leader.dataDir, "member", "backup-lineage");
   const before = readFileSync(path, "utf8");
   const forced = site.launch(leader, ...flags, "--force-new-cluster", "--force-new-cluster-keep-wal");

@@ -215,8 +215,8 @@ test("a stale member ends watches after a progress notification, and still serve
   for (const line of ["endpoint status", "endpoint hashkv", "get key --consistency=s", "defrag"])
     assert.equal((await etcdctl([a], ...line.split(" "))).code, 0, line);
   const { code, stderr } = await etcdctl([a], "snapshot", "save", `${a.dataDir}.db`);
-  assert.match(stderr, /Warning: the snapshot may be stale/);
-  assert.equal(code, 0);
+  assert.match(stderr, /the snapshot may be stale.* saved at \S+\.stale /);
+  assert.equal(code, 5);
 
   network.heal();
   await until(async () => (await get(a, "/readyz")) === "200 ok", "the member returns");

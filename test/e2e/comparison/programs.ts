@@ -97,7 +97,7 @@ export async function startProxy(
   if (proxy === "nginx") return startBalancer(owner, proxy, endpoints, "grpc_read_timeout 1h; client_body_timeout 1h;");
   const checked = endpoints.map((each) => `${each} check check-proto h1`);
   // Without redispatch, calls to a stopped member fail on either server, except that a JSON watch delays etcd's
-  // shutdown until the checks have noticed it (docs/migrate.md).
+  // shutdown until the checks have noticed it (docs/migrate.md#differences-from-etcd).
   const rules = "option httpchk GET /readyz\n  option redispatch";
   const admin = `global\n  stats socket ${haproxySocketIn(directory)} level admin\n`;
   if (proxy === "haproxy") return startBalancer(owner, proxy, checked, rules, admin);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { etcdBinaries, failInCi } from "../../support/index.js";
+import { etcdBinaries, failInCi, isLongRun } from "../../support/index.js";
 import { volatileDiskSkip } from "../power-loss/volatile-disk.js";
 import { measures } from "./outcome.js";
 import { adapterOf, type Command, type Programs } from "./programs.js";
@@ -16,8 +16,8 @@ import { differencesOf, exceptionNames, verdictOf, type Difference, type Run, ty
 const shortSeeds = "2,26";
 const disturbedStartsMax = 5;
 
-const { SEEDS, LONG, REPORT } = process.env;
-const seeds = (SEEDS ?? (LONG === "1" ? `1-${cycleLength}` : shortSeeds)).split(",").flatMap((range) => {
+const { SEEDS, REPORT } = process.env;
+const seeds = (SEEDS ?? (isLongRun() ? `1-${cycleLength}` : shortSeeds)).split(",").flatMap((range) => {
   assert.match(range, /^\d+(-\d+)?$/, "SEEDS must be a list such as 3,17-20");
   const [first = 0, last = first] = range.split("-").map(Number);
   return Array.from({ length: last - first + 1 }, (_, i) => first + i);

@@ -121,7 +121,7 @@ function isLeaderIsolatedDuringStall({ schedule: { faults, leader }, client }: C
   });
 }
 
-/** The differences that docs/migrate.md documents. */
+/** The differences that docs/migrate.md and docs/internals/differences.md document. */
 const exceptions: Readonly<Record<string, (found: Case, etcd: Result) => boolean>> = {
   "a stale member ends a watch that the client does not resume": ({ client, measure, ours, etcd }) => {
     const others = ours.watchEnds.filter(({ afterMs, reason }) => afterMs < 7000 || !reason.includes("withdrawn"));

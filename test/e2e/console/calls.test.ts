@@ -52,6 +52,9 @@ testWithBoth("the tree, sizes and search cover every key, in bounded pages", asy
   assert.deepEqual(children.map(({ name, keys, bytes }) => [name, keys, bytes]).sort(), expected.sort());
   assert.equal(total.keys, 452);
   assert.equal((await api.call("sizes", { prefix: "/app/jobs/" })).rest.keys, 390);
+  await putMany(client, 1500, (serial) => [`/many/${serial}`, Buffer.alloc(serial === "01400" ? 999 : 1)]);
+  assert.equal((await api.call("sizes", { prefix: "/many/" })).children[0]?.name, "/many/01400");
+  assert.equal((await api.call("sizes", { prefix: "" })).largestKeys[0]?.name, "/many/01400");
   for (const [text, count] of [
     ["/app/jobs", 451],
     ["JOBS/0044", 10],
@@ -77,12 +80,12 @@ testWithBoth("an edit preserves the bytes and the lease, and a stale write chang
     ...["", "a\r\nb\r\n", "a\r\nb\n", "\ufeff{ }\n\n", "\0"].map((text) => Buffer.from(text)),
   ]) {
     await values.put(key, value, { lease });
-    const { modRevision: expected, ...source } = await api.call("source", { key });
+    const { modRevision: expected, lease: leaseId, ...source } = await api.call("source", { key });
     assert.doesNotMatch(source.content, /\r/);
     assert.equal((await api.call("put", { key, expected, ...source })).ok, true);
     const entry = (await values.get(key))!;
     assert.deepEqual([Buffer.from(entry.value), entry.lease], [value, lease]);
-    const conflict = { ok: false, revision: entry.modRevision };
+    const conflict = { ok: false, revision: entry.modRevision, lease: leaseId };
     assert.deepEqual(await api.call("put", { key, expected, encoding: "text", content: "lost" }), conflict);
     assert.deepEqual(await api.call("put", { key, expected: 0, encoding: "text", content: "lost" }), conflict);
     assert.deepEqual(await api.call("delete", { key, expected }), conflict);
@@ -110,11 +113,15 @@ testWithBoth("a recursive delete removes no more than it counted", async (t, { e
   const prefix = "a/";
   const stale = await api.call("countPrefix", { prefix });
   await client.put("a/3", "");
-  assert.deepEqual(await api.call("deletePrefix", { prefix, revision: stale.revision }), { ok: false, deleted: 0 });
+  assert.deepEqual(await api.call("deletePrefix", { prefix, revision: stale.revision }), {
+    ok: false,
+    deleted: 0,
+    revision: 5,
+  });
   const { keys, revision } = await api.call("countPrefix", { prefix });
   await client.put("b", "");
   assert.deepEqual([stale.keys, keys], [2, 3]);
-  assert.deepEqual(await api.call("deletePrefix", { prefix, revision }), { ok: true, deleted: 3 });
+  assert.deepEqual(await api.call("deletePrefix", { prefix, revision }), { ok: true, deleted: 3, revision: 7 });
   await assert.rejects(api.call("deletePrefix", { prefix: "", revision }), /must not be empty/);
   assert.equal(await client.count(), 2);
 });

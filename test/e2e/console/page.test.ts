@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { bytes } from "../../../src/client/library/index.js";
-import { base64, callAt, Cluster, etcdBinaries, ourCommand, until } from "../../support/index.js";
+import { base64, callAt, Cluster, etcdBinaries, ourCommand, until, isLongRun } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { hexId, ReplaceCommand, spareMember } from "../cluster/replace-command.js";
 import { checkView, openPage, press, see, show } from "./browser.js";
@@ -151,7 +151,9 @@ test("create, edit, delete and revert show conflicts, on a real etcd", async (t)
   const beforeDelete = await client.put("app/late", "");
   await press(page, "Delete 1 key");
   await see(page, "Conflict: nothing was deleted.");
-  await confirm("Delete 2 keys");
+  await press(page, "Delete 2 keys");
+  await see(page, "To undo this");
+  await page.keyboard.press("Escape");
   assert.equal(await client.count(), 0);
 
   await press(page, "Revert prefix…");
@@ -248,6 +250,7 @@ test("old keys, large values, managedFields, CBOR secrets and the heaviest clien
     await show(page, "clients");
     await page.getByLabel("Client: written/s").getByText(markup).waitFor();
     await page.getByLabel("Prefix: written/s").getByText("/jobs/a/").waitFor();
+    await page.getByLabel("Key: written/s").getByText("/jobs/a/1").waitFor();
     assert.equal(await page.locator("main img").count(), 0);
     await checkView(page, "clients");
   });
@@ -335,7 +338,7 @@ test("a drained member, a lost quorum, an unreachable cluster and a stopped cons
   await second.getByLabel("Value", { exact: true }).getByText("hello").waitFor();
 });
 
-const keyCount = process.env["LONG"] === "1" ? 1_000_000 : 5000;
+const keyCount = isLongRun() ? 1_000_000 : 5000;
 
 test(`a prefix with ${keyCount} direct children keeps the page small`, async (t) => {
   const { client, env } = await startCluster(t);

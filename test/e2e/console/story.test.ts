@@ -41,7 +41,8 @@ test("find the prefix that fills the store, read an object, delete and compact, 
   await see(page, `This deletes ${count} keys`);
   await checkView(page, "delete-prefix");
   await press(page, `Delete ${count} keys`);
-  await see(page, `Deleted ${count} keys.`);
+  await see(page, `Deleted ${count} keys at revision`);
+  await page.keyboard.press("Escape");
   await see(page, "It becomes free when the history is compacted.");
 
   await page.getByRole("link", { name: "Overview" }).click();

@@ -97,6 +97,16 @@ test("status, hashkv and restore recognize databases and snapshots by content, a
   }
 });
 
+test("status rejects a snapshot with a changed value, as restore does", async (t) => {
+  const site = await Site.create(t);
+  const endpoint = `--endpoints=127.0.0.1:${(await site.start(ours)).port}`;
+  const saved = join(site.root, "saved");
+  await succeed(etcdctl, endpoint, "put", "k", "original-value");
+  await succeed(etcdctl, endpoint, "snapshot", "save", saved);
+  writeFileSync(saved, readFileSync(saved, "latin1").replace("original-value", "modified-value"), "latin1");
+  assert.match(await etcdutlError("snapshot", "status", saved), /expected sha256/);
+});
+
 test("truncated, corrupt and ambiguous inputs are rejected with the cause, and leave no directory", async (t) => {
   const site = await Site.create(t);
   const snapshot = readFileSync((await site.saveSnapshot()).path);

@@ -45,7 +45,7 @@ async function prepareAsServer({ dataDir, walDir }: Site, forceNewCluster = fals
 
 const toEtcd = (site: Site): Promise<unknown> => convertInPlace({ from: site, format: "etcd", onProgress: () => {} });
 
-function restore({ dataDir, walDir }: Site, path: string): Promise<void> {
+function restore({ dataDir, walDir }: Site, path: string): Promise<bigint> {
   const member = { name: "default", initialCluster: `default=${peerUrl}`, advertisedUrls: peerUrl };
   return restoreMember(
     async (_, use) => {

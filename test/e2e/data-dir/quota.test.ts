@@ -62,7 +62,7 @@ test("large values still raise NOSPACE at the quota, and the manual's steps end 
   await member.member!.kill();
   await member.relaunch().ready();
   await assert.rejects(fill(port), /database space exceeded/);
-  const [steps] = await blocksOf("disk.md", "sh", "Database quota exceeded");
+  const [steps] = await blocksOf("maintenance.md", "sh", "Database quota exceeded");
   const command = `unset ETCDCTL_COMMAND_TIMEOUT; etcdctl() { "$0" --endpoints=127.0.0.1:${port} "$@"; }`;
   await succeed("sh", "-ec", `${command}\netcdctl del --prefix k\n${steps}`, etcdctl);
   await assertWritable(port);

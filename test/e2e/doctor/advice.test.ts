@@ -1,7 +1,7 @@
 /** Follows the advice of every finding of doctor, on etcd-ts and on etcd. Most scenarios need LONG=1. */
 import assert from "node:assert/strict";
 import { findingIds } from "../../../src/tools/doctor/index.js";
-import { etcdTest, extendedTest, test } from "../../support/index.js";
+import { etcdTest, extendedTest, test, isLongRun } from "../../support/index.js";
 import { programPath } from "../tools/harness.js";
 import { clientScenarios } from "./clients.js";
 import { consensusScenarios } from "./consensus.js";
@@ -26,9 +26,11 @@ test("every finding has a scenario, which also runs on etcd unless etcd cannot c
   assert.deepEqual(missingFrom(all), []);
   assert.deepEqual(missingFrom(all.filter(({ isExtension }) => !isExtension)), [
     "backup-conflict",
+    "backup-gap",
     "backup-late",
     "client-certificate-expiry",
     "disk-nearly-full",
+    "key-index-full",
     "member-diverged",
     "member-quarantined",
     "member-withdrawn",
@@ -45,7 +47,7 @@ async function play(scenario: Scenario, incident: Incident): Promise<void> {
 }
 
 for (const [group, scenarios] of Object.entries(groups)) {
-  for (const scenario of scenarios.filter(({ isQuick }) => isQuick || process.env["LONG"] === "1")) {
+  for (const scenario of scenarios.filter(({ isQuick }) => isQuick || isLongRun())) {
     const name = `${group}: ${scenario.name}`;
     extendedTest(`${name} (with etcd-ts)`, (t) => play(scenario, new Incident(t, ours)));
     if (!scenario.isExtension)

@@ -33,8 +33,9 @@ export async function grow(it: Incident, fix: string, flags: readonly string[] =
 
 async function retime(it: Incident, fix: string): Promise<void> {
   for (const flag of flagsIn(fix)) await it.roll([flag]);
-  const [, heartbeat, election] = /doctor --heartbeat-interval=(\d+)ms --election-timeout=(\d+)ms/.exec(fix)!;
-  it.timing = { heartbeatMs: Number(heartbeat), electionMs: Number(election) };
+  // etcd does not report its timing.
+  const valueOf = (flag: string): number => Number(new RegExp(`--${flag}=(\\d+)`).exec(fix)![1]);
+  if (it.isEtcd) it.timing = { heartbeatMs: valueOf("heartbeat-interval"), electionMs: valueOf("election-timeout") };
 }
 
 export const consensusScenarios: readonly Scenario[] = [
@@ -166,7 +167,7 @@ export const consensusScenarios: readonly Scenario[] = [
   },
   {
     name: "a slow disk",
-    cures: ["slow-disk"],
+    cures: ["slow-disk", "disk-over-budget"],
     async run(it) {
       if (!hasStrace) return it.skip("strace is not available");
       const slowDisk =
@@ -174,10 +175,14 @@ export const consensusScenarios: readonly Scenario[] = [
       it.wrapper = slowDisk.split(" ");
       await it.start(1);
       const writeSome = async (): Promise<void> => {
-        for (let i = 0; i < 6; i++) await it.write();
+        for (let i = 0; i < 12; i++) await it.write();
       };
       await writeSome();
       await it.cure({ "slow-disk": /WAL fsyncs/ }, (fix) => retime(it, fix).then(writeSome));
+      await it.cure({ "disk-over-budget": /longer than 10 ms/ }, () => {
+        it.wrapper = [];
+        return it.roll([]);
+      });
     },
   },
   {

@@ -37,7 +37,7 @@ export class Incident {
   wrapper: readonly string[] = [];
   /** Doctor's flags. Its endpoint defaults to the first member. */
   endpoints: readonly string[] | undefined;
-  timing = { heartbeatMs: 100, electionMs: 1000 };
+  timing = { heartbeatMs: 0, electionMs: 0 };
   tls: Readonly<Record<"cacert" | "cert" | "key", string>> | undefined;
   /** The members whose client URL has changed. */
   readonly urls = new Map<ClusterMember, string>();

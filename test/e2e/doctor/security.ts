@@ -84,13 +84,16 @@ export const securityScenarios: readonly Scenario[] = [
       await it.launch(c);
       await it.cure({ "open-peer-port": /member update/ }, async (fix) => {
         newAuthority(it, 90);
-        const flags = [...keyFlags(it, "peer-"), `--peer-trusted-ca-file=${it.tls!.cacert}`, ...flagsIn(fix)];
+        const flags = [...keyFlags(it, "peer-"), `--peer-trusted-ca-file=${it.tls!.cacert}`];
         it.tls = undefined;
         await it.roll(flags);
         for (const member of it.members) {
           const url = secure(member.peerUrl);
           await it.paste(fix, new RegExp(exposed(url)));
-          await it.roll([`--listen-peer-urls=${url}`, `--initial-advertise-peer-urls=${exposed(url)}`], [member]);
+          await it.roll(
+            [`--listen-peer-urls=${url}`, `--initial-advertise-peer-urls=${exposed(url)}`, ...flagsIn(fix)],
+            [member],
+          );
         }
       });
     },

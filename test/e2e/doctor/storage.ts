@@ -1,8 +1,8 @@
 /** Scenarios of full databases, full disks and backups. */
 import assert from "node:assert/strict";
-import { rm, writeFile } from "node:fs/promises";
+import { readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { base64, until, type ClusterMember } from "../../support/index.js";
+import { base64, canMockLimits, until, withMockLimits, type ClusterMember } from "../../support/index.js";
 import { writeUntilOffline } from "../cluster/offline.js";
 import { flagsIn, Incident, type Scenario } from "./incident.js";
 
@@ -119,6 +119,27 @@ export const storageScenarios: readonly Scenario[] = [
     },
   },
   {
+    name: "the key index fills its share of the memory limit",
+    cures: ["key-index-full"],
+    isExtension: true,
+    isQuick: true,
+    async run(it) {
+      if (!canMockLimits()) return it.skip("needs mount namespaces");
+      const [a] = await it.start(
+        [[...withMockLimits({ memoryBytes: 256 << 20 }, [it.programs.etcd])]],
+        ["--unsafe-no-fsync"],
+      );
+      await assert.rejects(async () => {
+        for (let i = 0; ; i++) await a.call("KV/Put", { key: base64(`/long/${i}`.padEnd(200_000, "x")) });
+      }, /key index is too large/);
+      await it.diagnosis((findings) =>
+        findings.some(({ id, severity }) => id === "key-index-full" && severity === "critical"),
+      );
+      // The next start has no limit.
+      await it.cure({ "key-index-full": /\(1\d\d%\)\n.*Raise the memory limit/ }, () => it.roll([]));
+    },
+  },
+  {
     name: "a cluster with a learner runs out of space",
     cures: ["nospace-alarm"],
     isQuick: true,
@@ -218,6 +239,26 @@ export const storageScenarios: readonly Scenario[] = [
       for (const id of owner.cured) it.cured.add(id);
       await it.roll(flags);
       await it.cure({ "backup-conflict": /an empty location/ }, () => it.roll([`--backup-to=${obstacle}/empty`]));
+    },
+  },
+  {
+    name: "Raft log files have been deleted from a backup",
+    cures: ["backup-gap"],
+    isExtension: true,
+    async run(it) {
+      await it.start(1);
+      const location = join(it.directory, "backup");
+      const flags = [`--backup-to=${location}`];
+      await it.roll(flags);
+      await it.members[0].member!.waitForLog("the backup has a snapshot");
+      for (let i = 0; i < 3; i++) await it.members[0].call("KV/Put", { key: "a2V5" });
+      await it.roll(flags);
+      for (const name of await readdir(location, { recursive: true }))
+        if (name.endsWith(".log")) await rm(join(location, name));
+      await it.roll(flags);
+      await it.cure({ "backup-gap": /until it is older than --backup-retention/ }, () =>
+        it.roll([...flags, "--backup-retention=1s", "--backup-interval=1s"]),
+      );
     },
   },
 ];

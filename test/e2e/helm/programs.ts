@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { tmpdir } from "node:os";
 import { promisify } from "node:util";
 import { failInCi } from "../../support/etcd-cache.js";
-import { condaPackage, kubernetesVersion, packageRoot } from "../../support/index.js";
+import { condaPackage, kubernetesVersion, packageRoot, previousRelease } from "../../support/index.js";
 
 const versions = { helm: "4.2.0", helm3: "3.19.0", client: kubernetesVersion, server: kubernetesVersion } as const;
 
@@ -20,14 +20,11 @@ export async function kubernetesPrograms(part: keyof typeof versions): Promise<s
   return null;
 }
 
-/** The last commit whose chart had no controller. */
-const previousChartCommit = "0a6f2299";
-
-/** Extracts that commit's chart below `directory`, and returns its path. */
+/** Extracts the previous release's chart below `directory`, and returns its path. */
 export async function unpackPreviousChart(directory: string): Promise<string> {
   const script =
     'git archive --prefix=previous/ "$0" scripts/deploy scripts/monitoring | tar --extract --directory "$1"';
-  await promisify(execFile)("sh", ["-c", script, previousChartCommit, directory], { cwd: packageRoot });
+  await promisify(execFile)("sh", ["-c", script, previousRelease, directory], { cwd: packageRoot });
   return join(directory, "previous", "scripts", "deploy", "etcd-ts");
 }
 

@@ -10,12 +10,13 @@ import {
   unpackImage,
   until,
   type TemporaryDir,
+  skipUnlessLong,
 } from "../../support/index.js";
 import { ControlPlane } from "./control-plane.js";
 import type { Helm } from "./programs.js";
 import { SimulatedNode } from "./simulated-node.js";
 
-export const skip = process.env["LONG"] !== "1" ? "needs LONG=1" : sandboxSkip();
+export const skip = skipUnlessLong || sandboxSkip();
 
 export class Site {
   plane!: ControlPlane;

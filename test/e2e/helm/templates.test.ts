@@ -1,7 +1,7 @@
 /** Tests what the chart renders and what it rejects. With LONG=1, a kube-apiserver validates the manifests too. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { copyFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, rmSync, cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
@@ -15,6 +15,7 @@ import {
   packageRoot,
   temporaryDir,
   temporaryDirOf,
+  skipUnlessLong,
 } from "../../support/index.js";
 import { runProgram, type ProgramResult } from "../pair.js";
 import { ControlPlane } from "./control-plane.js";
@@ -66,7 +67,7 @@ const variants = [
   `members=5,${monitoring},tls.client.enabled=true,tls.peer.enabled=true,tls.certManager.issuerRef.name=ca`,
   "tls.client.enabled=true,tls.client.secretName=a,tls.client.requireCertificate=false,auth.enabled=true,auth.secretName=b",
   "tls.peer.enabled=true,tls.peer.secretName=a,tls.peer.allowedCommonName=peer,recovery.enabled=true,recovery.member=2",
-  "backup.to=s3://b/new,backup.envSecretName=a,backup.encryptionSecretName=b,recovery.enabled=true,recovery.restoreFrom=s3://b/old",
+  "backup.to=s3://b/a,backup.envSecretName=a,backup.encryptionSecretName=b,recovery.enabled=true,recovery.restoreFrom=s3://b/a,recovery.restoreFlags=--to-revision=5",
   "podLabels.a=b,podAnnotations.a=b,serviceAccountAnnotations.a=b,nodeSelector.a=b,tolerations[0].operator=Exists," +
     "image.pullSecrets[0].name=a,priorityClassName=a,persistence.storageClass=a,extraArgs={--log-level=warn}," +
     "extraEnv[0].name=A,extraEnv[0].value=b,extraVolumes[0].name=a,extraVolumes[0].emptyDir.medium=Memory," +
@@ -148,9 +149,9 @@ test("a copy works as a subchart under two aliases, with global values, in Helm 
   }
 });
 
-test("the immutable claim template depends on legacyMembers, and not on members", { skip }, async () => {
+test("the immutable claim template does not depend on members", { skip }, async () => {
   assert.match(await template("members=5"), /membership: "3 members at/);
-  assert.match(await template("legacyMembers=5"), /membership: "5 members at/);
+  assert.match(await template("legacyMembers=5"), /membership: "3 members at/, "a value of the previous chart");
 });
 
 test("the NetworkPolicy admits only members to the peer port", { skip }, async () => {
@@ -197,7 +198,7 @@ test("invalid values are rejected with the reason", { skip }, async () => {
     ["extraArgs={--force-new-cluster}", /the chart manages the membership/],
     ["recovery.enabled=true,recovery.member=3", /less than members/],
     ["recovery.restoreFrom=s3://b/a", /no effect without recovery.enabled/],
-    ["recovery.enabled=true,recovery.restoreFrom=s3://b/a,backup.to=s3://b/a", /new backup location/],
+    ["recovery.enabled=true,recovery.restoreFlags=--history=a", /no effect without recovery.restoreFrom/],
     ["extraArgs={--config-file=a}", /must not contain --config-file/],
     ["extraArgs={--wal-dir,a}", /must not contain --wal-dir/],
     ["extraEnv[0].name=ETCD_FORCE_NEW_CLUSTER", /must not contain ETCD_FORCE_NEW_CLUSTER/],
@@ -214,10 +215,6 @@ test("invalid values are rejected with the reason", { skip }, async () => {
     ["image.repository=example.com/etcd:1", /set image.tag/],
     ["tls.certManager.issuerRef.name=ca", /issuerRef has no effect/],
     ["recovery.enabled=true,recovery.restoreFrom=/backup/a", /is on no volume/],
-    [
-      "recovery.enabled=true,recovery.restoreFrom=/backup/a,backup.to=/backup/a/,backup.claimName=a",
-      /new backup location/,
-    ],
     [`fullnameOverride=${"a".repeat(53)}`, /longer than 52/],
   ] as const)
     await assert.rejects(template(values), reason);
@@ -250,9 +247,23 @@ test("the init container skips only the restore that it has completed", { skip }
   const unrelated = await restore("a.db");
   assert.notEqual(unrelated.code, 0);
   assert.match(unrelated.stderr, /not empty/);
+
+  const revision = async (): Promise<number> => {
+    const { stdout } = await runProgram(join(ourBinDir, "etcdutl"), [
+      "snapshot",
+      "status",
+      join(dir, "data/member/snap/db"),
+      "-w=json",
+    ]);
+    return (JSON.parse(stdout) as { revision: number }).revision;
+  };
+  const first = await revision();
+  rmSync(join(dir, "data"), { recursive: true });
+  await restore("b.db");
+  assert.ok((await revision()) > first + 1000, "a second recovery moves past the revisions of the first");
 });
 
-const skipLong = skip || (process.env["LONG"] !== "1" && "needs LONG=1");
+const skipLong = skip || skipUnlessLong;
 
 test("a kube-apiserver accepts the manifests, and rejects a change of the peer URLs", { skip: skipLong }, async (t) => {
   const dir = await temporaryDir();

@@ -25,8 +25,8 @@ describe("manifests that are applied as a GitOps tool does", { skip }, () => {
   };
 
   site.step("upgrade the previous chart, and stop no second member while one is down", async () => {
-    await apply("members=3", await unpackPreviousChart(site.plane.directory));
-    await site.assertHealthy(3);
+    await apply("terminationGracePeriodSeconds=600", await unpackPreviousChart(site.plane.directory));
+    await converge(3);
     await site.takeDown("etcd-0");
     const before = uids("etcd-1", "etcd-2");
     await apply("members=3");
@@ -83,20 +83,18 @@ describe("a release of one member from the previous chart, whose password ends i
     applyManifests(site, `auth.enabled=true,auth.secretName=root,${values}`, from);
   const etcdctl = (args: string): Promise<string> => site.exec("etcd-0", `ETCDCTL_PASSWORD=secret etcdctl ${args}`);
 
-  site.step("asks for legacyMembers, and grows once that is set", async () => {
+  site.step("is upgraded and grows", async () => {
     await site.run("echo secret | kubectl create secret generic root --from-file=password=/dev/stdin");
     await apply("members=1", await unpackPreviousChart(site.plane.directory));
     await until(() => site.node.pods.get("etcd-0")?.isReady === true, site.logs);
     await etcdctl("put key kept");
-    await assert.rejects(apply("members=1"), /updates to statefulset spec/);
-    await site.waitForLog("controller", "set legacyMembers");
-    await apply("legacyMembers=1,members=3");
+    await apply("members=3");
     await site.run(awaitController);
   });
 
   site.step("keeps its quorum in a shrink that begins while the pods cannot reach the API server", async () => {
     site.node.apiFailures = 30;
-    await apply("legacyMembers=1,members=1,terminationGracePeriodSeconds=86400");
+    await apply("members=1,terminationGracePeriodSeconds=86400");
     await site.run(awaitController);
     await until(() => site.node.pods.size === 1, site.logs);
     assert.equal(await etcdctl("get key"), "key\nkept\n");

@@ -24,6 +24,7 @@ import {
   ourCommand,
   Prng,
   temporaryDirOf,
+  skipUnlessLong,
 } from "../../support/index.js";
 import { takeCensus, type Census } from "./page-census.js";
 
@@ -231,7 +232,7 @@ const startSoak = async (dir: string, prng: Prng): Promise<Soak> => {
   return new Soak(await Member.start(options), prng);
 };
 
-const long = { skip: process.env["LONG"] !== "1" && "LONG=1 runs it" };
+const long = { skip: skipUnlessLong };
 
 test("the page census finds a free page that is in use, listed twice or lost", long, async (t) => {
   const soak = await startSoak(temporaryDirOf(t), new Prng(chooseSeed()));

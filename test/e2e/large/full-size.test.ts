@@ -26,6 +26,7 @@ import {
   readMetric,
   stableLeaderFlags,
   temporaryDirOf,
+  skipUnlessLong,
 } from "../../support/index.js";
 import { StepMeter, type StepCost } from "./step-meter.js";
 
@@ -292,7 +293,7 @@ class SizedRun {
   }
 }
 
-const long = { skip: process.env["LONG"] !== "1" && "LONG=1 runs it" };
+const long = { skip: skipUnlessLong };
 
 test("a large database survives every operation, at a cost that grows no faster than its size", long, async (t) => {
   const dir = temporaryDirOf(t);

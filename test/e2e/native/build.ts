@@ -4,8 +4,9 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { packageRoot } from "../../support/package-root.js";
+import { skipUnlessLong } from "../../../src/platform/base/test-tier.test-support.js";
 
-export const skip = process.env["LONG"] !== "1" && "needs LONG=1";
+export const skip = skipUnlessLong;
 export const buildDirectory = join(packageRoot, ".build", "sanitized");
 
 interface RunOptions {

@@ -9,9 +9,10 @@ import { test } from "node:test";
 import { temporaryDirOf } from "../../../src/platform/base/temporary-dir.test-support.js";
 import { packageRoot } from "../../support/package-root.js";
 import { prepareLmdb, run } from "./build.js";
+import { isLongRun } from "../../../src/platform/base/test-tier.test-support.js";
 
 const warningFlags = ["-Wall", "-Wextra", "-Wpedantic", "-Wshadow", "-Wcast-qual", "-Wvla", "-Wstrict-prototypes"];
-const depth = process.env["LONG"] === "1" ? ["-O3", "-S", "-o", "-"] : ["-fsyntax-only"];
+const depth = isLongRun() ? ["-O3", "-S", "-o", "-"] : ["-fsyntax-only"];
 
 async function warningsOf(...args: string[]): Promise<string[]> {
   const { stderr } = await run("cc", [...args, ...warningFlags, ...depth], { env: { LC_ALL: "C" } });

@@ -12,12 +12,13 @@ import {
   until,
   type ClusterMember,
   type JsonObject,
+  skipUnlessLong,
 } from "../../support/index.js";
 import { SickCluster, sicknesses, writeBurst, type Sickness } from "../cluster/sick-cluster.js";
 import { volatileDiskSkip } from "../power-loss/volatile-disk.js";
 import { installPatroni, leaderTtlMs, startPatroni, type PatroniNode } from "./patroni-node.js";
 
-const programs = process.env["LONG"] === "1" ? await installPatroni() : "needs LONG=1";
+const programs = skipUnlessLong || (await installPatroni());
 const skip = typeof programs === "string" ? programs : await volatileDiskSkip();
 
 const fullDisk: Sickness = { title: "follower's disk is full", disk: { freeBytes: 0 }, burstMs: 5000 };

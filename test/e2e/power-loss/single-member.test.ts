@@ -20,6 +20,7 @@ import {
   type JsonObject,
   type MemberOptions,
   type TemporaryDir,
+  isLongRun,
 } from "../../support/index.js";
 import {
   nothingSurvives,
@@ -32,7 +33,6 @@ import {
 
 const seed = chooseSeed();
 const prng = new Prng(seed);
-const isLong = process.env["LONG"] === "1";
 
 let dir: TemporaryDir;
 let disk: VolatileDisk;
@@ -100,7 +100,7 @@ describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, (
 
   for (const fault of ["a power loss", "kill -9"]) {
     test(`is durable after ${fault} at any point of its first start`, async (t) => {
-      const step = isLong ? 1 : 20;
+      const step = isLongRun() ? 1 : 20;
       for (let skip = prng.below(step); ; skip += step) {
         options = { ...options, dataDir: join(dir.path, `after-${skip}-operations`) };
         const survival = fault === "kill -9" ? onlyProcessDies : randomSurvival(prng);
@@ -182,7 +182,7 @@ describe(`a single member (SEED=${seed})`, { skip: await volatileDiskSkip() }, (
       await call("KV/Txn", { success });
     }
     const points = [/^sync .*\/db$/, /^write .*\.key-index\.new$/, /^rename .*\.key-index$/];
-    for (let round = 0; round < (isLong ? 18 : 3); round++) {
+    for (let round = 0; round < (isLongRun() ? 18 : 3); round++) {
       const { header } = await call("KV/DeleteRange", { key: base64(String(--count)) });
       // The name of a checkpoint can survive without its contents.
       const survival = { sectors: prng.pick([0, 0.5, 0.99]), directoryChanges: 1 };

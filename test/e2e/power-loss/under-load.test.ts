@@ -4,18 +4,17 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { chooseSeed, ourCommand, releaseCommand, temporaryDirOf } from "../../support/index.js";
+import { chooseSeed, ourCommand, releaseCommand, temporaryDirOf, isLongRun } from "../../support/index.js";
 import { moments, runPowerLosses, type Moment } from "./power-losses.js";
 import { nothingSurvives, volatileDiskSkip } from "./volatile-disk.js";
 
 const skip = await volatileDiskSkip();
-const isLong = process.env["LONG"] === "1";
 const seed = chooseSeed();
 
 test("three members serve clientv3 through power losses on slow disks", { skip }, async (t) => {
   t.diagnostic(`SEED=${seed}`);
-  const command = isLong ? await releaseCommand(temporaryDirOf(t)) : ourCommand();
-  const rounds = Array.from({ length: isLong ? 6 : 1 }, () => moments).flat();
+  const command = isLongRun() ? await releaseCommand(temporaryDirOf(t)) : ourCommand();
+  const rounds = Array.from({ length: isLongRun() ? 6 : 1 }, () => moments).flat();
   const stats = await runPowerLosses({
     seed,
     commands: [command, command, command],

@@ -53,7 +53,7 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     const archive = await releaseArtifact("archive");
     [dir, sandbox] = [await temporaryDir(), await Sandbox.open()];
     unpacked = join(dir.path, /(etcd-v[^/]+)\.tar\.gz$/.exec(archive)![1]!);
-    const [install = ""] = await commandsOf("installation.md", 1);
+    const [install = ""] = await commandsOf("installation.md", 1, "From the archive");
     await sandbox.shell(
       'mkdir "$1/bin" "$1/work"; ln -s "$2"/* "$1"; mount --bind "$1" /mnt',
       dir.path,
@@ -262,6 +262,9 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     await serve("exec etcd");
     const report = await shell("etcd-bench --endpoints 127.0.0.1:2379 --quick --only put-200");
     assert.match(report, /^put, 200\/s offered +\d+/m);
+    // On a busy machine, the size can miss a limit.
+    const kubernetes = "etcd-bench --endpoints 127.0.0.1:2379 --kubernetes --nodes 40 --seconds 0.5 --warmup 0.1";
+    assert.match(await shell(`${kubernetes} || true`), /^40 .* (passed|missed)/m);
   });
 
   test("ignore the variables and flags of Node.js, and pass the variables on to other programs", async () => {
@@ -304,6 +307,15 @@ describe("the archive's programs", { skip: longSkip() }, () => {
       const [wrapper, ...words] = [...restrictingWrapper(restriction, dir.path), join(unpacked, "etcd"), "--version"];
       assert.match(spawnSync(wrapper, words, { cwd: dir.path, encoding: "utf8" }).stderr, advice);
     }
+  });
+
+  test("start under a seccomp profile that forbids clone3", () => {
+    const [wrapper, ...words] = [...restrictingWrapper("deny clone3", dir.path), join(unpacked, "etcd"), "--version"];
+    assert.match(spawnSync(wrapper, words, { cwd: dir.path, encoding: "utf8" }).stdout, /^etcd Version/);
+  });
+
+  test("explain a low limit on reserved memory", async () => {
+    assert.match(await shell('(ulimit -d 400000; etcd 2>&1) || echo "status $?"'), /LimitDATA.*\nstatus 1\n$/);
   });
 
   test("explain a truncated file and a low address space limit", async () => {

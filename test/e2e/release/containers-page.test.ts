@@ -1,4 +1,4 @@
-/** Follows docs/containers.md, with Podman as `docker`, which also tests the Dockerfile. */
+/** Follows "Run a container" in docs/installation.md, with Podman as `docker`, which also tests the Dockerfile. */
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -42,7 +42,8 @@ test("the page's commands load, run and build the image", { skip: longSkip() }, 
   await sandbox.shell(isolate, dir);
   const shell = (directory: string, script: string): Promise<string> =>
     sandbox.shell(`docker() { podman "$@"; }\ncd "$1"\n${script}`, directory);
-  const [load, runMember, convert, build] = await commandsOf("containers.md", 4);
+  const headings = ["Load the image", "Run a member", "Run the tools", "Build your own image"];
+  const [load, runMember, convert, build] = await commandsOf("installation.md", 4, ...headings);
 
   await shell(dirname(await releaseArtifact("image")), load!);
   assert.match(await shell(dir, runMember!), /^OK$/m);

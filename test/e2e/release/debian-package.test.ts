@@ -1,4 +1,4 @@
-/** Installs, upgrades and removes the package as docs/bare-metal.md describes. runbooks.test.ts forms its cluster. */
+/** Installs, upgrades and removes the package as the manual describes. runbooks.test.ts forms its cluster. */
 import assert from "node:assert/strict";
 import { basename } from "node:path";
 import { describe, test, type TestContext } from "node:test";
@@ -7,8 +7,10 @@ import { bootHosts, debianSystem, type DebianHost } from "./debian-host.js";
 import { commandsOf, longSkip } from "./harness.js";
 
 const skip = longSkip();
-const [install, ...blocks] = await commandsOf("bare-metal.md", 16);
-const [upgrade, replace, fromDebian13, fromDebian12] = blocks.slice(-4);
+const [install] = await commandsOf("installation.md", 1, "From the Debian package");
+const [restart = ""] = await commandsOf("operation.md", 1, "Rolling upgrade");
+const replacements = ["Replace Debian's etcd", "From Debian 13", "From Debian 12"];
+const [replace, fromDebian13, fromDebian12] = await commandsOf("migrate.md", 3, ...replacements);
 const start = "systemctl enable --now etcd";
 
 async function bootHost(t: TestContext, suite: string, ...packages: string[]): Promise<DebianHost> {
@@ -46,13 +48,13 @@ describe("the Debian package", { skip }, () => {
     for (const name of ["AUTO_MAINTENANCE", "CONTAIN_GROWTH"])
       assert.ok((await shell(`cat /proc/${pid}/environ`)).includes(`ETCD_${name}=true\0`), name);
 
-    const [installNext = "", ...restart] = upgrade!.split("\n");
+    const installNext = install!.trim().replace("0.1.0", "0.2.0");
     await shell(`dpkg-deb --raw-extract ${basename(await releaseArtifact("deb"))} next
       sed -i 's/^Version: .*/Version: 99/' next/DEBIAN/control
       dpkg-deb -Znone --build next ${installNext.split(" ").at(-1)}
       ${installNext}`);
     assert.equal((await servicePid()).trim(), pid, "an upgrade does not restart the member");
-    await shell(restart.join("\n"));
+    await shell("unit=etcd", restart);
     assert.notEqual((await servicePid()).trim(), pid);
 
     await shell("apt-get remove --yes etcd-ts");

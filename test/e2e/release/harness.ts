@@ -6,15 +6,26 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
-import { cached, debianPrograms, hostArchitecture, Sandbox, sandboxSkip, temporaryDir } from "../../support/index.js";
+import {
+  cached,
+  debianPrograms,
+  hostArchitecture,
+  Sandbox,
+  sandboxSkip,
+  temporaryDir,
+  skipUnlessLong,
+} from "../../support/index.js";
 import { blocksOf } from "../cluster/operator.js";
 
 /** The reason to skip a test that only LONG=1 runs, or false. */
-export const longSkip = (): string | false => (process.env["LONG"] === "1" ? sandboxSkip() : "LONG=1 runs it");
+export const longSkip = (): string | false => skipUnlessLong || sandboxSkip();
 
-/** Returns the shell blocks of a page, for the host's architecture. Checking `count` catches a block that no test runs. */
-export async function commandsOf(page: string, count: number): Promise<string[]> {
-  const blocks = await blocksOf(page, "sh");
+/**
+ * Returns the shell blocks under the headings of a page, for the host's architecture. Checking `count` catches a block
+ * that no test runs.
+ */
+export async function commandsOf(page: string, count: number, ...headings: readonly string[]): Promise<string[]> {
+  const blocks = (await Promise.all(headings.map((heading) => blocksOf(page, "sh", heading)))).flat();
   assert.equal(blocks.length, count, `shell blocks in ${page}`);
   return blocks.map((block) => block.replaceAll("amd64", hostArchitecture));
 }

@@ -121,7 +121,7 @@ export class KubeadmNode {
       KUBECONFIG: "/etc/kubernetes/super-admin.conf",
     });
     const [archive, image] = [await releaseArtifact("archive"), await releaseArtifact("image")];
-    const [install = ""] = await commandsOf("installation.md", 1);
+    const [install = ""] = await commandsOf("installation.md", 1, "From the archive");
     await sandbox.shell(isolateNode, dir);
     await node.shell(`ln -s ${dirname(archive)}/* .; ln -sf ${image} .\n${install}`);
     writeFileSync(join(dir, "containerd.toml"), containerdConfig(await writeRootlessRunc(dir)));

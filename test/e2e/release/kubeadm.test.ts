@@ -1,4 +1,4 @@
-/** Follows docs/kubeadm.md on kubeadm's own static pods, under a real kubelet and containerd. */
+/** Follows docs/kubernetes.md on kubeadm's own static pods, under a real kubelet and containerd. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { etcd35Version, etcdVersion, kubernetesVersion } from "../../support/index.js";
@@ -7,8 +7,10 @@ import { commandsOf, longSkip } from "./harness.js";
 import { KubeadmNode } from "./kubeadm-node.js";
 
 const skip = longSkip();
-const [prepare = "", switchImage = "", rollBack = ""] = await commandsOf("kubeadm.md", 3);
-const [localSection = "", externalSection = ""] = await blocksOf("kubeadm.md", "yaml");
+const steps = ["Prepare the node", "Switch to etcd-ts", "Roll back"];
+const [prepare = "", switchImage = "", rollBack = ""] = await commandsOf("kubernetes.md", 3, ...steps);
+const [localSection = ""] = await blocksOf("kubernetes.md", "yaml", "Switch to etcd-ts");
+const [externalSection = ""] = await blocksOf("kubernetes.md", "yaml", "Connect the API server");
 const variables = prepare.match(/^export .*\n/gm)!.join("");
 const manifest = "cat /etc/kubernetes/manifests/etcd.yaml";
 const servingProgram = "/proc/$(pgrep -x etcd)/exe --version";

@@ -22,7 +22,7 @@ const page =
     assert.notEqual(blocks.length, 0, `${name} has no commands under "${heading}"`);
     return blocks.map((block) => block.replaceAll("amd64", hostArchitecture));
   };
-const bareMetal = page("bare-metal.md");
+const installation = page("installation.md");
 const operation = page("operation.md");
 const recovery = page("recovery.md");
 const backup = page("backup.md");
@@ -95,12 +95,18 @@ class Site {
   }
 
   /** Restores n1's file `path` on all hosts. */
-  async restoreSnapshot(path: string, token: string): Promise<void> {
+  async restoreSnapshot(path: string): Promise<void> {
     const copy = '[ "$1" = "$2" ] || cp "$1" "$2"';
     await onAll((host) => this.sandbox.shell(copy, this.path(1, path), this.path(host, "/var/lib/snapshot.db")));
-    const [restore = ""] = await recovery("Restore from a snapshot");
+    const [listMembers = ""] = await recovery("Restore a cluster");
+    await this.restore([listMembers, ...(await recovery("Restore from a snapshot"))]);
+  }
+
+  /** Runs the first block of a restore on n1, and pastes its output before the second on all hosts. */
+  async restore([variables = "", restore = ""]: readonly string[]): Promise<void> {
+    const [printed] = /^cluster=.*/m.exec(await this.follow(1, variables))!;
     const start = await recovery("Start the restored members");
-    await onAll((host) => this.follow(host, restore.replace("restored-1", token), ...start));
+    await onAll((host) => this.follow(host, printed, restore, ...start));
   }
 
   /** Checks that three enabled services have all keys, and still require authentication. */
@@ -117,33 +123,35 @@ class Site {
 async function deploy(site: Site): Promise<void> {
   const install =
     site.artifact === "deb"
-      ? await bareMetal("Install the package")
-      : [...(await page("installation.md")("From the archive")), ...(await operation("systemd"))];
+      ? await installation("From the Debian package")
+      : [...(await installation("From the archive")), ...(await installation("systemd"))];
   await site.sandbox.shell(['cd "$1"', ...certificates].join("\n"), site.dir);
   await onAll(async (host) => {
     await site.sandbox.shell('cp "$1"/{ca.crt,member.*,root.*} "$2"', site.dir, site.path(host, "root"));
     await site.run(host, ...install);
     for (const heading of ["Prepare the disk", "Install the certificates", "Configure the member"])
-      await site.run(host, ...(await bareMetal(heading)));
+      await site.run(host, ...(await installation(heading)));
     // The archive's hosts also cover a separate WAL directory.
     if (site.artifact === "archive")
       await site.run(host, "install -d -m 700 -o etcd /srv/wal", "echo ETCD_WAL_DIR=/srv/wal >> /etc/default/etcd");
-    await site.run(host, ...(await bareMetal("Start the member")));
+    await site.run(host, ...(await installation("Start the member")));
   });
-  await site.run(1, ...(await bareMetal("Enable authentication")));
-  const health = await site.run(1, ...(await bareMetal("Test the cluster")));
-  await assertShownOutput(["bare-metal.md", "Test the cluster"], health);
+  await site.run(1, ...(await installation("Enable authentication")));
+  const health = await site.run(1, ...(await installation("Test the cluster")));
+  await assertShownOutput(["installation.md", "Test the cluster"], health);
   if (site.artifact === "deb") {
     await assertShownOutput(["operation.md", "Set up the shell"], await site.run(1, setUpShell));
     await site.run(1, "test -f /usr/share/doc/etcd-ts/docs/recovery.md");
   }
+  const documents = site.artifact === "deb" ? "/usr/share/doc/etcd-ts" : "etcd-v*";
+  await site.run(1, `ls ${documents}/monitoring/{alerts.yml,dashboard.json}`);
 }
 
 async function loadTestAndTune(site: Site, t: TestContext): Promise<void> {
-  const [checkDisk = ""] = await bareMetal("Check the disk");
+  const [checkDisk = ""] = await installation("Check the disk");
   // The exit status depends on the speed of the disk.
   assert.match(await site.run(1, `${checkDisk.trim()} || true`), /verdict/i);
-  const [bench = "", restart = ""] = await bareMetal("Load-test and tune");
+  const [bench = "", restart = ""] = await installation("Load-test and tune");
   const report = await site.run(1, bench, "test -s before.html");
   t.diagnostic(report);
   const settings = report.match(/(?<=^ *)ETCD_\w+=\w+$/gm) ?? [];
@@ -162,27 +170,26 @@ async function loadTestAndTune(site: Site, t: TestContext): Promise<void> {
 async function restoreBackupOnNewDisks(site: Site, t: TestContext): Promise<void> {
   await site.put("backed-up");
   for (const host of hosts) await site.follow(host, ...(await backup("Enable backups")), waitUntilHealthy);
-  const whenStored = (location: string): string =>
-    `timeout 120 sh -c 'until etcdutl snapshot list ${location} -w json | grep toRevision; do sleep 2; done'`;
-  await site.run(1, whenStored("/mnt/backup/etcd"), ...(await backup("Verify a backup")));
-  const [doctor = ""] = await bareMetal("Back up");
+  const whenStored = (revision: string): string =>
+    `timeout 120 sh -c 'until etcdutl snapshot list /mnt/backup/etcd -w json | grep -E toRevision..${revision}; do sleep 2; done'`;
+  await site.run(1, whenStored("[0-9]"), ...(await backup("Verify a backup")));
+  const [doctor = ""] = await installation("Back up");
   const findings = await site.run(1, `${doctor.trim()} || true`);
   t.diagnostic(findings);
   assert.match(findings, /n3/);
 
   await onAll((host) => site.run(host, "systemctl stop etcd", "rm -rf /var/lib/etcd/{default,member} /srv/wal/*"));
   await site.prepareRecovery();
-  const steps = [...(await backup("Restore a cluster")), ...(await recovery("Start the restored members"))];
-  await onAll((host) => site.follow(host, ...steps));
+  await site.restore(await recovery("Restore a cluster"));
   await site.verify();
-  await site.run(1, whenStored("/mnt/backup/etcd-2"));
+  await site.run(1, whenStored("[0-9]{12}"));
 }
 
 async function restoreSnapshot(site: Site): Promise<void> {
   await site.put("saved");
   await site.run(1, ...(await backup("Manual snapshots")), "etcdctl del '' --prefix");
   await site.prepareRecovery();
-  await site.restoreSnapshot("root/backup.db", "restored-1");
+  await site.restoreSnapshot("root/backup.db");
   await site.verify();
 }
 
@@ -199,14 +206,14 @@ async function salvage(site: Site): Promise<void> {
   await site.put("salvaged");
   await site.prepareRecovery();
   await site.follow(1, "rm -f /var/lib/snapshot.db", ...(await recovery("Salvage a corrupt database")));
-  await site.restoreSnapshot("/var/lib/snapshot.db", "restored-2");
+  await site.restoreSnapshot("/var/lib/snapshot.db");
   await site.verify();
 }
 
 /** Root's tools must leave files that the service's user can open. etcd-ts adopts the converted directory again. */
 async function checkAndConvert(site: Site): Promise<void> {
   const [stop, start] = ['systemctl stop "$unit"', 'systemctl start "$unit"'];
-  await site.follow(2, stop, ...(await page("disk.md")("Check a stopped member")), start);
+  await site.follow(2, stop, ...(await page("corruption.md")("Check a stopped member")), start);
   await site.follow(2, ...(await page("migrate.md")("Switch back")), start);
   await site.verify();
 }

@@ -89,8 +89,8 @@ testWithBoth("history that is never compacted, and a watcher that does not read"
 test("a few large revisions that fill the database", async (t) => {
   const member = await startMember(t, ourCommand(), "--quota-backend-bytes=8000000");
   for (let i = 0; i < 45; i++) await putLarge(member, "/hot/key");
-  await expectFinding([endpointsOf(member)], "missing-compaction", /old revisions occupy about 4\.4 MB/);
-  await expectFinding([endpointsOf(member)], "large-prefixes", /^\/hot\/: 100 kB in 1 key, and about 4\.4 MB/);
+  await expectFinding([endpointsOf(member)], "missing-compaction", /old revisions occupy 4\.4 MB/);
+  await expectFinding([endpointsOf(member)], "large-prefixes", /^\/hot\/: 100 kB in 1 key, and 4\.4 MB/);
 });
 
 test("doctor prints the findings that docs/doctor.md shows", async (t) => {
@@ -196,8 +196,16 @@ testWithBoth("mutual TLS passes, and a certificate that expires is found", async
   assert.equal(expired.summary, "A certificate has expired");
 });
 
+testWithBoth("a small Kubernetes namespace that was deleted is named", async (t, { etcd }) => {
+  const member = await startMember(t, [etcd]);
+  for (const name of ["default", "shop"]) await member.put(`/registry/namespaces/${name}`, "");
+  await member.call("KV/DeleteRange", { key: base64("/registry/namespaces/shop") });
+  const { fix } = await expectFinding([endpointsOf(member)], "recent-deletion", /^namespaces: shop$/);
+  assert.match(fix, /^First save a snapshot.*`etcdctl revert --namespace shop`/);
+});
+
 test("bad arguments are rejected before anything is contacted", async () => {
-  for (const args of [["extra"], ["--ignore=nothing"], ["--heartbeat-interval=0s"]])
+  for (const args of [["extra"], ["--ignore=nothing"], ["--heartbeat-interval=-1s"]])
     assert.equal((await runOwnEtcdctl(["doctor", ...args])).code, 128);
 });
 

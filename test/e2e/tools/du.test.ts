@@ -22,7 +22,10 @@ import { ToolHarness } from "./harness.js";
 interface Report {
   readonly isPartial: boolean;
   readonly isRestricted: boolean;
-  readonly total: { readonly keys: number; readonly bytes: number };
+  readonly total: { readonly keys: number; readonly bytes: number; readonly oldBytes: number };
+  readonly inUseBytes: number;
+  readonly remainderBytes: number;
+  readonly largestKeys: readonly { readonly name: string }[];
   readonly rows: readonly Readonly<Record<string, string | number | boolean>>[];
 }
 
@@ -102,6 +105,19 @@ testWithBoth("du sums prefixes, and pages list every child once", async (t, { et
   );
 });
 
+testWithBoth("du names the largest keys at any depth, among thousands", async (t, { etcd }) => {
+  const { client, endpoint } = await start(t, etcd);
+  await putAll(client, [...numbered("/a/deep/", 5000), ...numbered("/a/k", 5000)], 1);
+  await putAll(client, ["/a/deep/004000"], 3000);
+  await putAll(client, ["/a/k004000"], 2000);
+  const { largestKeys, total, inUseBytes, remainderBytes } = await du(endpoint, "/a/", "--keys=2");
+  assert.deepEqual(
+    largestKeys.map(({ name }) => name),
+    ["/a/deep/004000", "/a/k004000"],
+  );
+  assert.equal(total.bytes + total.oldBytes + remainderBytes, inUseBytes);
+});
+
 etcdTest("a scan of etcd says when it extrapolates, and when it stops early", async (t, { etcd }) => {
   const { client, endpoint } = await start(t, etcd);
   await putAll(client, [...numbered("/a/", 110_000), ...numbered("/b/", 5)], 1);
@@ -123,11 +139,21 @@ test("du shows history until it is compacted, and escapes names", async (t) => {
   await tools.ctl("del", "--prefix", "/gone");
   const expected = [
     "PREFIX      KEYS    SIZE  OLD REVISIONS  OLD SIZE",
-    "/hot/          1  1.0 kB              2   ~2.0 kB",
-    "/gone\\x1b/     0     0 B              2   ~1.0 kB",
-    "total          1  1.0 kB              4   ~3.0 kB",
+    "/hot/          1  1.0 kB              2    2.0 kB",
+    "/gone\\x1b/     0     0 B              2    1.0 kB",
+    "total          1  1.0 kB              4    3.0 kB",
+    "",
+    "LARGEST KEYS    SIZE  OLD REVISIONS  OLD SIZE",
+    "/hot/k        1.0 kB              2    2.0 kB",
+    "/gone\\x1b/k      0 B              2    1.0 kB",
+    "",
   ];
-  assert.equal(await tools.ctl("du"), `${expected.join("\n")}\n`);
+  const lines = (await tools.ctl("du")).trimEnd().split("\n");
+  assert.match(
+    lines.pop()!,
+    /^The database has \S+ kB in use\. The remaining \S+ kB are leases, users and overhead\.$/,
+  );
+  assert.deepEqual(lines, expected);
   await tools.ctl("put", "/hot/other", "");
   await tools.ctl("compact", "--physical", "7");
   assert.deepEqual(columns(await du(tools.endpoint), "name", "oldRevisions"), [["/hot/", 0]]);
@@ -195,7 +221,9 @@ testWithBoth("du stays inside the namespace of a gRPC proxy", async (t, { etcd }
   const proxy = Member.launchBare({ command: ourCommand(), dataDir: "", clientPort: port, peerPort: 0 }, args);
   t.after(() => proxy.kill());
   await proxy.waitForLog("started gRPC proxy");
-  assert.deepEqual(columns(await du(`127.0.0.1:${port}`), "name", "keys"), [
+  const report = await du(`127.0.0.1:${port}`);
+  assert.equal(report.largestKeys[0]?.name, "a/000000");
+  assert.deepEqual(columns(report, "name", "keys"), [
     ["a/", 5000],
     ["b/", 1],
   ]);

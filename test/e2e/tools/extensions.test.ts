@@ -69,7 +69,7 @@ test("top -w json prints one object per update, and formats that it lacks are re
   const { endpoint, role, lag, dbBytes, callsPerSecond, error } = update!.members[0]!;
   assert.deepEqual([endpoint, role, lag, error], [harness.endpoint, "leader", 0, null]);
   assert.deepEqual([typeof dbBytes, typeof callsPerSecond], ["number", "number"]);
-  assert.deepEqual(update!.changes, { prefixes: [], error: null });
+  assert.deepEqual(update!.changes, { prefixes: [], keys: [], error: null });
   assert.match(await harness.ctl("top", "--interval=1ms", "-w", "table"), /^ENDPOINT/);
   for (const format of ["fields", "protobuf"])
     assert.equal(
@@ -171,7 +171,11 @@ const extensions: readonly (readonly [() => Command, string, readonly string[]])
   [etcdctl, "get", ["--tree"]],
   [etcdutl, "", ["check", "convert", "disk-check"]],
   [etcdutl, "snapshot", ["list", "salvage", "verify"]],
-  [etcdutl, "snapshot restore", ["--backup-encryption-key-file", "--history", "--to-revision", "--to-time"]],
+  [
+    etcdutl,
+    "snapshot restore",
+    ["--backup-encryption-key-file", "--backup-to", "--history", "--to-revision", "--to-time"],
+  ],
   [etcdutl, "snapshot status", ["--backup-encryption-key-file"]],
   [etcdutl, "hashkv", ["--backup-encryption-key-file"]],
 ];

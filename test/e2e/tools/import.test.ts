@@ -143,3 +143,22 @@ test("Ctrl-C reports how many keys were written", async () => {
   assert.deepEqual(exit, [5, null]);
   assert.match(stderr, new RegExp(`^Error: interrupted\n${await count()} of 9000 keys were written\\.`));
 });
+
+test("makes a key that had a lease permanent only on request", async () => {
+  const lease = (await harness.ctl("lease", "grant", "600")).split(" ")[1]!;
+  await harness.ctl("put", "/leased/lock", "v", `--lease=${lease}`);
+  await harness.ctl("put", "/leased/plain", "v");
+  const input = await harness.ctl("export", "/leased/");
+  const [lock, plain] = [record("/leased/lock", "v"), record("/leased/plain", "v")];
+  for (const [flags, code, keys] of [
+    [[], 7, plain],
+    [["--only-missing"], 7, plain],
+    [["--leased-keys=skip"], 0, plain],
+    [["--leased-keys=permanent"], 0, lock + plain],
+  ] as const) {
+    await harness.ctl("del", "/leased/", "--prefix");
+    const result = await harness.run(["import", ...flags], input);
+    assert.deepEqual([result.code, await exported("/leased/")], [code, keys]);
+    assert.equal(result.stderr.includes('Skipping "/leased/lock": it had a lease'), code === 7);
+  }
+});

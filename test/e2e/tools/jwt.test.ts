@@ -45,7 +45,7 @@ for (const [alg, { publicKey, privateKey }] of Object.entries(keyPairs)) {
 }
 
 for (const bits of hashBits) {
-  test(`PS${bits}: a token with the longest salt, as earlier builds issued, is valid until it expires`, () => {
+  test(`PS${bits}: a token with the longest salt is valid until it expires`, () => {
     let nowMs = 1_000_000;
     const tokens = tokensOf(`PS${bits}`, () => nowMs);
     const text = tokens.tokenFor("alice", "", 7).replace(/\.[^.]+$/, "");

@@ -61,6 +61,7 @@ test("among 50 clients of two members, those that list, write and leak the most 
     /\(app40\) .* requests\/s/,
     /^\/app\/pods\/ .* keys scanned\/s/m,
     /^\/app\/events\/ .* written\/s/m,
+    /^\/app\/events\/x .* written\/s/m,
   );
   const { stdout } = await runOwnEtcdctl(["doctor", endpointsOf(cluster.members[0]!)]);
   assert.match(stdout, /written\/s .*\(app21\)[^]*keys scanned\/s .*\(app7\)[^]*leases held .*\(app33\)/);
@@ -100,6 +101,16 @@ test("gateway clients are counted with their users, which only an administrator 
 test("top says that the clients are unknown with --load-accounting=false", async (t) => {
   const { members } = await startCluster(t, [ourCommand()], ["--load-accounting=false"]);
   await topShows([endpointsOf(...members)], /clients unknown: no load accounting/);
+});
+
+test("top names the key that changes most, also without load accounting", async (t) => {
+  const member = (await startCluster(t, [ourCommand()], ["--load-accounting=false"])).members[0]!;
+  let isShown = false;
+  const shown = topShows([endpointsOf(member)], /^KEY +CHANGES\/S\n\/a\/b\/c\/hot /m).finally(() => (isShown = true));
+  // oxlint-disable-next-line no-unmodified-loop-condition -- the promise above sets it
+  for (let i = 0; !isShown; i++)
+    await member.callWithRetry("KV/Put", { key: base64(`/a/b/c/${i % 2 === 0 ? "hot" : i}`) });
+  await shown;
 });
 
 test("top does not show a member without a leader as an up-to-date follower", async (t) => {

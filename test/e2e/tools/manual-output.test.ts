@@ -53,8 +53,8 @@ test("the comparison ignores values that vary, and detects other differences", (
 test("the pages on the HTTP endpoints, tools, tenants and maintenance", async (t) => {
   const harness = await start(t);
   const put = (key: string, value = "x"): Promise<string> => harness.ctl("put", key, value);
-  await checkConsole(harness, ["json-gateway.md", "Requests"]);
-  await checkConsole(harness, ["json-gateway.md", "Streaming responses"]);
+  await checkConsole(harness, ["clients.md", "Requests"]);
+  await checkConsole(harness, ["clients.md", "Streaming responses"]);
   await checkConsole(harness, ["monitoring.md", "Health checks"]);
   await put("config/db", "postgres://db:5432");
   await put("config/mode", "fast");
@@ -74,7 +74,7 @@ test("the pages on the HTTP endpoints, tools, tenants and maintenance", async (t
 test("the deployment pages' checks of a running member", async (t) => {
   const harness = await start(t);
   await checkBlock(harness, ["installation.md", "From the archive"], /^etcd /);
-  await checkBlock(harness, ["containers.md", "Run a member"], /etcdctl/);
+  await checkBlock(harness, ["installation.md", "Run a member"], /etcdctl/);
   await checkBlock(harness, ["helm.md", "Install"], /etcdctl/);
   await checkBlock(harness, ["operation.md", "Rolling upgrade"], /etcdctl/);
   await checkBlock(harness, ["kubernetes.md", "Move events and leases to a second cluster"]);
@@ -88,7 +88,7 @@ test("the pages on a full database, and on converting its directory", async (t) 
   const harness = await start(t, () => ["--quota-backend-bytes=1000000"]);
   const isFull = async (): Promise<boolean> => (await harness.run(["put", "large"], "x".repeat(300_000))).code !== 0;
   await until(isFull, "the database is full");
-  await checkBlock(harness, ["disk.md", "Database quota exceeded"]);
+  await checkBlock(harness, ["maintenance.md", "Database quota exceeded"]);
   await harness.ctl("put", "accepted", "again");
 
   await harness.member.stop();
@@ -105,11 +105,11 @@ test("the pages on users and on the audit log", async (t) => {
   ]);
   const [, lease] = (await harness.ctl("lease", "grant", "1000")).split(" ");
   await checkConsole(harness, ["security.md", "Users and roles"]);
-  const [login = ""] = await blocksOf("json-gateway.md", "sh", "Authentication");
+  const [login = ""] = await blocksOf("clients.md", "sh", "Authentication");
   const script = login.replaceAll("localhost:2379", harness.endpoint).replace(/^curl/m, "curl -s");
   // jq is not installed everywhere.
   const { output } = await runScript(harness, script.replace("jq -r .token", `sed 's/.*"token":"\\([^"]*\\).*/\\1/'`));
-  await assertShownOutput(["json-gateway.md", "Authentication"], output);
+  await assertShownOutput(["clients.md", "Authentication"], output);
   assert.ok(output.includes(base64("/app/x")), output);
 
   await harness.ctl("--user=alice:secret", "put", "/app/audited", "x", `--lease=${lease}`);
@@ -119,6 +119,6 @@ test("the pages on users and on the audit log", async (t) => {
     return line !== undefined;
   };
   await until(isLogged, "the put is in the audit log");
-  const [shown = ""] = await blocksOf("audit.md", "json", "Enable the audit log");
+  const [shown = ""] = await blocksOf("security.md", "json", "Enable the audit log");
   assertSameShape(line!.replace("/app/audited", "/registry/secrets/a"), shown);
 });

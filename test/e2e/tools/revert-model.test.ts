@@ -23,12 +23,13 @@ import {
   testWithBoth,
   type ClusterMember,
   type JsonObject,
+  isLongRun,
 } from "../../support/index.js";
 
 type State = Map<string, { readonly value: string; readonly lease: bigint }>;
 
 const seed = chooseSeed();
-const rounds = process.env["LONG"] === "1" ? 1000 : 40;
+const rounds = isLongRun() ? 1000 : 40;
 const range = { key: Buffer.from("p/"), rangeEnd: Buffer.from("p0") };
 const keys = ["p", "p0", ...Array.from({ length: 40 }, (_, i) => `p/${i}`)];
 

@@ -15,7 +15,7 @@ test("the commands of the revert page print what it shows", async (t) => {
     });
   const settings = ["color blue", "db postgres://db1", "limit 100"].map((pair) => `/app/settings/${pair}`);
   const expected = `/app/jobs/3=x ${settings.map((pair) => pair.replace(" ", "=")).join(" ")}`;
-  assert.equal((await blocksOf("revert.md", "console")).length, 7);
+  assert.equal((await blocksOf("revert.md", "console")).length, 9);
 
   await ctl(...settings.map((pair) => `put ${pair}`));
   await ctl("put /app/jobs/1 x", "del /app/jobs/1", "put /app/jobs/2 x", "del /app/jobs/2");

@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { gzipSync } from "node:zlib";
-import { extendedTest, sourceBinaries, test, testWithBoth, until } from "../../support/index.js";
+import { extendedTest, sourceBinaries, test, testWithBoth, until, skipUnlessLong } from "../../support/index.js";
 import { programPath } from "./harness.js";
 import { start } from "./revert-harness.js";
 
@@ -178,7 +178,7 @@ test("import previews, and creates only missing keys", async (t) => {
 });
 
 extendedTest("a million keys are reverted in bounded memory", async (t) => {
-  if (process.env["LONG"] !== "1") return t.skip("LONG=1 runs it");
+  if (skipUnlessLong) return t.skip(skipUnlessLong);
   const { harness, ctl } = await start(t);
   await harness.run(["import", "--encoding=text"], manyKeys(1e6));
   const { header } = JSON.parse(await ctl("snapshot save DIR/s.db", "get p -w json")) as {

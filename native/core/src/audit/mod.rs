@@ -1,4 +1,4 @@
-//! The audit log: one JSON line per client request (docs/audit.md).
+//! The audit log: one JSON line per client request (docs/security.md#audit-log).
 //!
 //! * `summary.rs` selects requests and extracts their logged fields when a request arrives.
 //! * `line.rs` formats the line when the call ends.

@@ -18,12 +18,23 @@ pub enum Lane {
     Ranges,
 }
 
+/// The time limits of a graceful shutdown.
+#[derive(Clone, Default)]
+pub struct Shutdown {
+    /// Maximum time to wait for calls in progress.
+    pub grace_ms: u64,
+    /// Time after which a connection is closed if it is idle, or if all its calls have one of `stream_paths`.
+    pub stream_grace_ms: u64,
+    /// The gRPC and HTTP paths of streams that end only when their client ends them.
+    pub stream_paths: Vec<String>,
+}
+
 /// A message to or from the first thread, which accepts all connections.
 pub enum Notice {
     /// The receiver is to serve this connection.
     Serve(Admitted),
     /// Requests a shutdown. The first thread passes it on once it has closed the listeners, so no `Serve` follows.
-    Shutdown { grace_ms: u64 },
+    Shutdown(Arc<Shutdown>),
     /// The receiver is to send a graceful GOAWAY on the HTTP/2 connections of the client listeners.
     Redirect,
     /// The client listeners are offline, so the receiver is to close their connections.

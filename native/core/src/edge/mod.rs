@@ -52,6 +52,7 @@ pub use calls::context::Method;
 pub use calls::limits::Limits;
 pub use counters::{PER_METHOD, TOTALS, VersionCount};
 pub use gateway::{BALANCER, set_gateway_mailbox, set_gateway_unsent_bytes};
+pub use inbox::Shutdown;
 pub use server::config::{ListenerConfig, ProbeConfig, Tls};
 pub use shared::{gateway_submit, pending_reply_bytes, reply_batch, reply_to_call};
 pub use socket::{Address, ListenError, Listener};
@@ -148,7 +149,7 @@ impl Edge {
         edge.set_handshake_delay(options.limits.initial_handshake_delay);
         shared::set_current(edge.shared.clone());
         if let Err(error) = edge.start_threads(&options, polls, listeners) {
-            edge.close(0);
+            edge.close(Shutdown::default());
             return Err(start_error(error));
         }
         Ok(edge)
@@ -233,7 +234,8 @@ impl Edge {
         versions
     }
 
-    /// Replaces the TLS configuration for future handshakes. On error, the previous configuration stays in effect.
+    /// Replaces the TLS configuration for future handshakes, and ends the connections whose certificates it revokes.
+    /// On error, the previous configuration stays in effect.
     pub fn set_tls(&self, settings: &TlsSettings) -> Result<(), String> {
         let config = TlsConfig::new(settings, &PROTOCOLS)?;
         if let Some(handle) = &self.tls_config {
@@ -283,10 +285,10 @@ impl Edge {
         self.shared.calls.records.clear_wake();
     }
 
-    /// Shuts down gracefully: sends GOAWAY to clients, waits up to `grace_ms` for their calls, and joins the threads.
-    pub fn close(&self, grace_ms: u32) {
-        let grace_ms = grace_ms.into();
-        self.shared.notify(ACCEPTOR, Notice::Shutdown { grace_ms });
+    /// Shuts down gracefully: sends GOAWAY to clients, waits for their calls, and joins the threads.
+    pub fn close(&self, request: Shutdown) {
+        self.shared
+            .notify(ACCEPTOR, Notice::Shutdown(Arc::new(request)));
         for thread in lock(&self.threads).drain(..) {
             thread.join().expect("a panic aborts the process");
         }

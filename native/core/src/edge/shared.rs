@@ -198,10 +198,12 @@ pub fn reply_batch(records: &[u8], is_bulk: bool) {
     }
 }
 
-/// Queues a part of a large range response, or a reply that must follow those parts. Any thread may call this.
-pub fn reply_to_call(records: Vec<u8>) {
+/// Queues replies to one call without copying them: the parts of a long response, or a reply that must follow those.
+/// With `is_bulk`, they stay in order with the bulk replies of `reply_batch`. Any thread may call this.
+pub fn reply_to_call(records: Vec<u8>, is_bulk: bool) {
     if peek(&records).is_some_and(|(_, call)| call & GATEWAY_CALL_BIT != 0) {
         return send_to_gateway(&records);
     }
-    with_current(|shared| shared.push_replies(Lane::Ranges, records));
+    let lane = if is_bulk { Lane::Events } else { Lane::Ranges };
+    with_current(|shared| shared.push_replies(lane, records));
 }

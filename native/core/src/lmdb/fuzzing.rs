@@ -37,7 +37,7 @@ pub fn lmdb(input: &[u8]) {
         }
     }
     for revision in REVISIONS {
-        RECORD_FILE.prefetch(revision).run();
+        RECORD_FILE.prefetch(vec![revision]).run();
     }
     // A mapped page beyond the end of the file raises SIGBUS, which a member's crash handler reports as corruption.
     let is_complete = |meta: Meta| meta.last_page < (input.len() / meta.page_bytes) as u64;

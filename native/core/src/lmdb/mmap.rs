@@ -81,10 +81,14 @@ impl Mmap {
         if self.reads_ahead {
             return;
         }
+        // SAFETY: the argument is an integer.
+        let host_page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
         for part in bytes.chunks(ADVISE_BYTES) {
-            let start = part.as_ptr().cast_mut().cast();
+            // The host's pages can be larger than those of the file.
+            let before = part.as_ptr().addr() % host_page_bytes;
+            let start = part.as_ptr().wrapping_sub(before).cast_mut().cast();
             // SAFETY: the range is within the mapping, and the call is only a hint.
-            unsafe { libc::madvise(start, part.len(), libc::MADV_WILLNEED) };
+            unsafe { libc::madvise(start, before + part.len(), libc::MADV_WILLNEED) };
         }
     }
 

@@ -110,9 +110,10 @@ impl RecordFile {
 
     /// Creates a prefetch request, which can run on any thread regardless of transactions in progress.
     #[must_use]
-    pub fn prefetch(&self, revision: Revision) -> Prefetch {
+    pub fn prefetch(&self, mut revisions: Vec<Revision>) -> Prefetch {
         let file = self.file.clone();
-        Prefetch { file, revision }
+        revisions.sort_unstable();
+        Prefetch { file, revisions }
     }
 
     /// Returns a mapping of at least `length` bytes. A new mapping is twice that size, because the file grows.

@@ -3,6 +3,7 @@
 use super::masked_hello::TranscriptHash;
 use super::signatures::certified_key;
 use super::verifier::Verifier;
+use super::x509::RevokedSerials;
 use rustls::crypto::aws_lc_rs::kx_group::{
     SECP256R1, SECP256R1MLKEM768, SECP384R1, SECP384R1MLKEM1024, X25519, X25519MLKEM768,
 };
@@ -68,6 +69,8 @@ pub struct TlsConfig {
     pub config: Arc<ServerConfig>,
     /// For clients that support only slow key exchange groups; see `client_hello.rs`.
     pub slow_config: Arc<ServerConfig>,
+    /// `None` if no revocation list is configured.
+    pub revoked: Option<Arc<RevokedSerials>>,
     pub identifies_users: bool,
 }
 
@@ -122,6 +125,7 @@ impl TlsConfig {
         Ok(TlsConfig {
             config: config(vec![X25519MLKEM768, X25519, SECP256R1])?,
             slow_config: config(vec![SECP256R1MLKEM768, SECP384R1MLKEM1024, SECP384R1])?,
+            revoked: (settings.revocation_list.as_ref()).map(|_| verifier.revoked.clone()),
             identifies_users: settings.identifies_users,
         })
     }

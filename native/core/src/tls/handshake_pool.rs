@@ -8,6 +8,7 @@
 use super::config::{TlsConfig, take_server_name};
 use super::error_text::{describe_error, describe_failure};
 use super::host_check::{self, HostCheck};
+use super::revocations::Revocations;
 use super::stream::{HandshakeProgress, TlsStream};
 use crate::edge::socket::Socket;
 use crate::sync::SharedLock;
@@ -83,6 +84,7 @@ pub struct HandshakePool {
 /// State shared by the pool and its threads.
 struct Shared {
     config: RwLock<Arc<TlsConfig>>,
+    revocations: Revocations,
     outcomes: SharedLock<Vec<HandshakeOutcome>>,
     /// Wakes the thread that collects the outcomes.
     wake: Box<dyn Fn() + Send + Sync>,
@@ -102,8 +104,11 @@ impl HandshakePool {
         threads_max: usize,
         wake: Box<dyn Fn() + Send + Sync>,
     ) -> io::Result<HandshakePool> {
+        let revocations = Revocations::default();
+        revocations.update(&config);
         let shared = Arc::new(Shared {
             config: RwLock::new(Arc::new(config)),
+            revocations,
             outcomes: SharedLock::default(),
             wake,
             closing: AtomicBool::new(false),
@@ -177,7 +182,13 @@ impl Drop for HandshakePool {
 pub struct TlsConfigHandle(Arc<Shared>);
 
 impl TlsConfigHandle {
+    pub fn revocations(&self) -> Revocations {
+        self.0.revocations.clone()
+    }
+
+    /// Also ends the established connections whose certificates `config` revokes.
     pub fn set(&self, config: TlsConfig) {
+        self.0.revocations.update(&config);
         *self
             .0
             .config
@@ -384,13 +395,16 @@ impl Worker {
     /// thread will decide.
     fn finish_handshake(
         &self,
-        stream: Box<TlsStream>,
+        mut stream: Box<TlsStream>,
         client: ClientInfo,
     ) -> Option<HandshakeOutcome> {
         let certificate = match stream.certificate().map(Certificate::parse).transpose() {
             Ok(certificate) => certificate,
             Err(why) => return Some(client.rejected(why, None)),
         };
+        if let Err(why) = stream.end_when_revoked(&self.shared.revocations) {
+            return Some(client.rejected(why, certificate));
+        }
         let common_name = match &certificate {
             Some(certificate) if client.identifies_users => certificate.common_name.clone(),
             _ => String::new(),

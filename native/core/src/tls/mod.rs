@@ -9,6 +9,7 @@
 //! - `masked_hello.rs`: lets rustls accept a server name with a port or brackets.
 //! - `config.rs` and `client_config.rs`: the configuration of listeners and dialers.
 //! - `verifier.rs` and `signatures.rs`: adapters from rustls to `x509/`.
+//! - `revocations.rs`: ends established connections when their certificates are revoked.
 //! - `host_check.rs` and `reverse_dns.rs`: etcd's check of a peer's address against its certificate.
 //! - `error_text.rs`: Go's wording for handshake errors.
 //!
@@ -24,6 +25,7 @@ mod handshake_pool;
 mod host_check;
 mod masked_hello;
 mod reverse_dns;
+mod revocations;
 mod signatures;
 pub mod sockets;
 mod stream;
@@ -41,4 +43,5 @@ pub(crate) use handshake_pool::{
     AcceptedConnection, Admitted, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool,
     TlsConfigHandle,
 };
+pub(crate) use revocations::Revocations;
 pub(crate) use stream::{HandshakeProgress, TlsStream};

@@ -9,6 +9,7 @@ use super::client_hello;
 use super::config::TlsConfig;
 use super::error_text::describe_error;
 use super::masked_hello::{self, MaskedHello};
+use super::revocations::{Revocations, TrackedConnection};
 use super::verifier::{CertificateRejection, take_rejection};
 use crate::edge::socket::Socket;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
@@ -21,6 +22,7 @@ use rustls::{CommonState, Error, ServerConfig};
 use std::cell::RefCell;
 use std::io::{self, Read, Write};
 use std::mem;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 
 /// Maximum number of bytes per socket read.
@@ -43,6 +45,7 @@ thread_local! {
 /// A nonblocking TLS connection, on either the server or the client side.
 pub struct TlsStream {
     socket: Socket,
+    tracked: Option<TrackedConnection>,
     connection: Connection,
     /// Fallback configuration for clients that support only slow key exchange groups. Kept until the ClientHello has
     /// arrived.
@@ -143,6 +146,7 @@ impl TlsStream {
     fn with_connection(socket: Socket, connection: Connection) -> TlsStream {
         TlsStream {
             socket,
+            tracked: None,
             connection,
             slow_config: None,
             masked_hello: None,
@@ -164,6 +168,18 @@ impl TlsStream {
     pub fn certificate(&self) -> Option<&[u8]> {
         let presented = self.connection.state().peer_certificates()?;
         presented.first().map(AsRef::as_ref)
+    }
+
+    /// Makes the established connection end when the remote certificate is revoked. Fails if it already is.
+    pub fn end_when_revoked(&mut self, revocations: &Revocations) -> Result<(), String> {
+        let fd = match &self.socket {
+            Socket::Tcp(stream) => stream.as_fd(),
+            Socket::Unix(stream) => stream.as_fd(),
+            _ => unreachable!("TLS runs only on the kernel's sockets"),
+        };
+        let presented = self.connection.state().peer_certificates();
+        self.tracked = revocations.track(fd, presented.unwrap_or_default())?;
+        Ok(())
     }
 
     /// Advances the handshake as far as the received data allows. On failure, an alert has been sent if possible.
@@ -533,5 +549,7 @@ impl Write for TlsStream {
 impl Drop for TlsStream {
     fn drop(&mut self) {
         self.close_notify();
+        // The socket is still open at this point.
+        self.tracked = None;
     }
 }

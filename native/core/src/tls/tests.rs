@@ -234,7 +234,7 @@ fn parses_certificates_and_crls_and_survives_corruption() {
     assert_eq!(parsed.extensions.dns_names, ["localhost", "*.example.com"]);
     assert_eq!(parsed.verify_hostname("[fd00::1]"), Ok(()));
     let revoked = RevokedSerials::parse(REVOKED).expect("a list");
-    assert!(revoked.check(std::slice::from_ref(&parsed)).is_err());
+    assert!(revoked.check([&parsed.serial]).is_err());
     for offset in 0..parsed.der.len() {
         assert!(Certificate::parse(&parsed.der[..offset]).is_err());
         for bits in [0x01, 0x80, 0x81, parsed.der[offset]] {

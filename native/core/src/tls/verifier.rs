@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::cell::RefCell;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// Above this size the names of the CAs are not sent to clients, because they would not fit in a handshake message.
 const HINT_BYTES_MAX: usize = 60_000;
@@ -50,7 +50,7 @@ pub struct Verifier {
     /// `None` accepts any server, and no client.
     roots: Option<Roots>,
     hints: Vec<DistinguishedName>,
-    revoked: RevokedSerials,
+    pub revoked: Arc<RevokedSerials>,
     allowed_hostnames: Vec<String>,
     allowed_common_names: Vec<String>,
     /// The client chain that was accepted last. Clients that connect at once often share a certificate.
@@ -75,7 +75,7 @@ impl Verifier {
         Ok(Verifier {
             hints: subjects.iter().map(|name| name.to_vec().into()).collect(),
             roots,
-            revoked: revoked.transpose()?.unwrap_or_default(),
+            revoked: Arc::new(revoked.transpose()?.unwrap_or_default()),
             allowed_hostnames: settings.allowed_hostnames.clone(),
             allowed_common_names: settings.allowed_common_names.clone(),
             accepted: Mutex::default(),
@@ -92,7 +92,7 @@ impl Verifier {
             || hosts.iter().any(|host| leaf.verify_hostname(host).is_ok()))
             && (names.is_empty() || names.contains(&leaf.common_name));
         let checked = match is_allowed {
-            true => self.revoked.check(presented),
+            true => self.revoked.check(presented.iter().map(|one| &one.serial)),
             false => Err("client certificate authentication failed".into()),
         };
         checked.map_err(|why| reject(BAD_CERTIFICATE, why, Some(leaf)))

@@ -8,6 +8,7 @@ use std::thread::{self, JoinHandle};
 use super::codec::{BLOCK_BYTES, Chain, HardState, SnapshotMark, padded, seal};
 use super::disk::{Access, Disk};
 use super::error::WalError;
+use super::lookup::{self, EntryRange};
 use super::new_segment::{
     OpenSegment, SegmentPlan, create_segment, open_for_writing, unthrottled, write_zeros,
 };
@@ -165,7 +166,7 @@ impl Wal {
         guard: Box<dyn Send + Sync>,
     ) -> Result<Self, WalError> {
         shared.set_writer_idle(writer.offset, writer.current.size);
-        writer.report_releasable();
+        writer.report_segments();
         let dir = shared.options.dir.clone();
         let spawn = |name: &str| thread::Builder::new().name(name.to_owned());
         let for_preallocator = shared.clone();
@@ -214,6 +215,17 @@ impl Wal {
     /// Allows the segments that hold only entries up to `index` to be recycled.
     pub fn release(&self, index: u64) {
         self.shared.release(index);
+    }
+
+    /// Returns entries records from the start of `range`, which must be durable and not released. Stops at the end of
+    /// the batch with which they reach `bytes`. Blocks on the disk.
+    pub fn read(&self, range: EntryRange, bytes: usize) -> Result<Vec<u8>, WalError> {
+        lookup::read(&self.shared, range, bytes)
+    }
+
+    /// Returns the size of the segments that are in use and not released.
+    pub fn held_bytes(&self) -> u64 {
+        lock(&self.shared.catalog).bytes()
     }
 
     /// Returns the WAL's progress. Call it after each wake-up.

@@ -10,6 +10,7 @@
 //! - `state`: the state that the records describe, and its validation.
 //! - `scan`: reads and verifies the whole WAL at startup.
 //! - `replay`: returns the recovered entries.
+//! - `lookup`: reads entries back while the WAL is being written.
 //! - `log`: creates, opens and closes the WAL.
 //! - `shared`: the queue between the caller and the writer thread.
 //! - `writer`: the thread that writes and syncs.
@@ -31,6 +32,7 @@ mod error;
 #[cfg(all(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod log;
+mod lookup;
 mod new_segment;
 mod preallocate;
 mod replay;
@@ -52,6 +54,7 @@ pub use codec::{
 pub use disk::{Access, Disk, DiskFile, OsDisk};
 pub use error::WalError;
 pub use log::{Recovered, Wal};
+pub use lookup::EntryRange;
 pub use replay::Replay;
 pub use shared::{FLAG_FAILED, FLAG_SPACE_LOW, Notify, Observer, Options, Progress, Room};
 pub use stats::{BUCKETS, STATS_NUMBERS, Stats};

@@ -14,6 +14,7 @@ use super::aligned::AlignedBuffer;
 use super::codec::{BATCH_HEAD_BYTES, BLOCK_BYTES};
 use super::disk::Disk;
 use super::error::WalError;
+use super::lookup::Catalog;
 use super::preallocate::Spares;
 use super::stats::Stats;
 use crate::sync::{lock, wait};
@@ -155,6 +156,7 @@ pub(crate) struct Shared {
     pub stats: Stats,
     pub spares: Mutex<Spares>,
     pub spares_changed: Condvar,
+    pub catalog: Mutex<Catalog>,
     pub observer: OnceLock<Observer>,
     queue: Mutex<Queue>,
     queue_changed: Condvar,
@@ -179,6 +181,7 @@ impl Shared {
             stats: Stats::default(),
             spares: Mutex::new(spares),
             spares_changed: Condvar::new(),
+            catalog: Mutex::default(),
             queue: Mutex::new(Queue::default()),
             queue_changed: Condvar::new(),
             queue_version: AtomicU64::new(0),

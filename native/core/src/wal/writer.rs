@@ -12,6 +12,7 @@ use super::codec::{
     BATCH_HEAD_BYTES, Chain, Kind, Malformed, RECORD_BYTES_MAX, for_each_record, padded, seal,
 };
 use super::error::WalError;
+use super::lookup::HeldSegment;
 use super::new_segment::{OpenSegment, unthrottled, write_zeros};
 use super::scan::UsedSegment;
 use super::segment::SegmentId;
@@ -101,7 +102,7 @@ impl Writer {
             .map_err(WalError::io("zero-fill", &self.path()))?;
         self.shared.stats.write.observe(start.elapsed());
         self.current.filled = to;
-        self.sync()
+        self.sync(start)
     }
 
     /// Validates the records and applies them to the WAL's state, before they are written.
@@ -138,7 +139,7 @@ impl Writer {
             .bytes
             .fetch_add(buffer.len() as u64, Ordering::Relaxed);
         if !self.shared.options.no_fsync {
-            self.sync()?;
+            self.sync(start)?;
         }
         self.chain = chain;
         self.offset += buffer.len() as u64;
@@ -146,8 +147,9 @@ impl Writer {
         Ok(())
     }
 
-    fn sync(&self) -> Result<(), WalError> {
-        let start = Instant::now();
+    /// Makes the write that began at `start` durable. The metric includes that write: with direct I/O, a disk with a
+    /// protected cache does all its work there.
+    fn sync(&self, start: Instant) -> Result<(), WalError> {
         self.current
             .file
             .sync_data()
@@ -179,7 +181,7 @@ impl Writer {
             checksums: old.checksums,
         });
         (self.offset, self.max_index) = (0, 0);
-        self.report_releasable();
+        self.report_segments();
         self.write_batch(&mut head)
     }
 
@@ -203,6 +205,7 @@ impl Writer {
     /// because a restart needs them.
     fn release(&mut self, index: u64) {
         let index = index.min(self.state.mark_index());
+        let count = self.older.len();
         while self
             .older
             .front()
@@ -212,11 +215,24 @@ impl Writer {
                 self.shared.queue_released(released);
             }
         }
-        self.report_releasable();
+        if self.older.len() < count {
+            self.report_segments();
+        }
     }
 
-    /// Updates `Room::releasable_index`.
-    pub fn report_releasable(&self) {
+    /// Updates the catalog and `Room::releasable_index`.
+    pub fn report_segments(&self) {
+        let older = self.older.iter().map(|used| HeldSegment {
+            segment: used.segment,
+            end: used.end,
+            max_index: used.max_index,
+        });
+        let current = HeldSegment {
+            segment: self.current.segment,
+            end: self.current.size,
+            max_index: u64::MAX,
+        };
+        lock(&self.shared.catalog).set_segments(older.chain([current]).collect());
         let index = self.older.front().map(|oldest| oldest.max_index);
         lock(&self.shared.spares).releasable_index = index;
     }

@@ -142,15 +142,30 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} is above 80% of its quota, and most of its newest data is under {{ $labels.prefix }}"
-          description: "No writes are rejected yet. Check the client that writes there."
+          summary: "{{ $labels.job }} is above 80% of its quota, and most of its newest data is under {{ or $labels.prefix `one prefix` }}"
+          description: "No writes are rejected yet. Run etcdctl doctor as root to see the prefix, and check the client that writes there."
 
       - alert: EtcdPrefixContained
         expr: max by (job, prefix) (etcd_contained_prefix{job=~".*etcd.*"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} rejects puts under {{ $labels.prefix }}, which is filling the database"
-          description: "The database is at its quota. NOSPACE follows when other clients have used up the reserve."
+          summary: "{{ $labels.job }} rejects puts under {{ or $labels.prefix `a prefix` }}, which is filling the database"
+          description: "The database is at its quota. Run etcdctl doctor as root to see the prefix. NOSPACE follows when other clients have used up the reserve."
+
+      - alert: EtcdKeyIndexNearlyFull
+        expr: etcd_key_index_bytes{job=~".*etcd.*"} / etcd_key_index_limit_bytes{job=~".*etcd.*"} > 0.8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The key index of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its share of the memory limit"
+          description: "At 100%, the member rejects puts. Raise its memory limit, or run etcdctl doctor."
+
+      - alert: EtcdKeyIndexFull
+        expr: etcd_key_index_full{job=~".*etcd.*"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects puts, because its key index is too large for its memory limit"
+          description: "Raise its memory limit, or run etcdctl doctor."
 
       - alert: EtcdSlowDisk
         expr: >
@@ -239,6 +254,17 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.job }} lacks at least the last 5 minutes of writes"
           description: "See the leader's log. Only an etcd-ts leader with --backup-to makes backups."
+
+      # A gap stays in the backup until it expires, so this fires only for an hour after each new one.
+      - alert: EtcdBackupGap
+        expr: |
+          max by (job) (etcd_backup_gaps{job=~".*etcd.*"}) > 0
+          unless max by (job) (etcd_backup_gaps{job=~".*etcd.*"})
+            <= max by (job) (max_over_time(etcd_backup_gaps{job=~".*etcd.*"}[10m] offset 1h))
+        labels: { severity: warning }
+        annotations:
+          summary: "Some revisions cannot be restored from the backup of {{ $labels.job }}"
+          description: "etcdutl snapshot list shows the revisions that can. See the leader's log for the cause."
 
       - alert: EtcdBackupConflict
         expr: max by (job) (etcd_backup_conflict{job=~".*etcd.*"}) == 1

@@ -65,9 +65,7 @@
 {{- with $values.recovery -}}
 {{- if ge (int .member) (int $values.members) }}{{ fail "recovery.member must be less than members" }}{{ end -}}
 {{- if and .restoreFrom (not .enabled) }}{{ fail "recovery.restoreFrom has no effect without recovery.enabled" }}{{ end -}}
-{{- if and .restoreFrom (eq (clean .restoreFrom) (clean $values.backup.to)) -}}
-{{- fail "a restored cluster needs a new backup location: change backup.to" -}}
-{{- end -}}
+{{- if and .restoreFlags (not .restoreFrom) }}{{ fail "recovery.restoreFlags has no effect without recovery.restoreFrom" }}{{ end -}}
 {{- if and .restoreFrom (not (hasPrefix "s3://" .restoreFrom)) -}}
 {{- $source := printf "%s/" (clean .restoreFrom) -}}
 {{- $isMounted := or (hasPrefix "/var/lib/etcd/" $source) (and $values.backup.claimName (hasPrefix "/backup/" $source)) -}}

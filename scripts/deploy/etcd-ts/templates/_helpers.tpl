@@ -65,11 +65,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 
 {{/*
-The settings that an upgrade cannot change. The number is not the cluster's size. It remains because the text is in an
-immutable field, into which charts without a controller wrote the size.
+The settings that an upgrade cannot change. The number is not the cluster's size. The text is in an immutable field, so
+an installed StatefulSet keeps the number that it has.
 */}}
 {{- define "etcd-ts.membership" -}}
-{{- $number := include "etcd-ts.installedMembership" . | regexFind "^[0-9]" | default .Values.legacyMembers | default 3 -}}
+{{- $number := include "etcd-ts.installedMembership" . | regexFind "^[0-9]" | default 3 -}}
 {{ ternary "a recovering member" (printf "%v members" $number) .Values.recovery.enabled }} at {{ include "etcd-ts.peerScheme" . }}://*.{{ include "etcd-ts.domain" . }}
 {{- end }}
 

@@ -85,12 +85,17 @@ is repeated. etcdutl rejects a volume with any other data.
 - --name=$(POD_NAME)
 - --data-dir=/var/lib/etcd/data
 - --initial-cluster=$(POD_NAME)={{ include "etcd-ts.peerUrl" . }}
-- --initial-cluster-token=restored
 - --initial-advertise-peer-urls={{ include "etcd-ts.peerUrl" . }}
-- --bump-revision=1000000000
+- --bump-revision=now
 - --mark-compacted
+{{- with .Values.backup.to }}
+- {{ printf "--backup-to=%s" . | quote }}
+{{- end }}
 {{- if .Values.backup.encryptionSecretName }}
 - --backup-encryption-key-file=/etc/etcd/backup/backup.key
+{{- end }}
+{{- range compact (splitList " " (default "" .Values.recovery.restoreFlags)) }}
+- {{ quote . }}
 {{- end }}
 {{- end }}
 

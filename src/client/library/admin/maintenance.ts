@@ -112,7 +112,7 @@ export class MaintenanceCalls implements Maintenance {
     )) {
       const { blob } = proto.decodeSnapshotResponse(message);
       if (proto.readSnapshotFreshness(message) === proto.SnapshotFreshness.MaybeStale) {
-        if (options?.failIfStale === true) throw new EtcdError("Unavailable", proto.staleSnapshotText);
+        if (options?.failIfStale !== false) throw new EtcdError("Unavailable", proto.staleSnapshotText);
         process.emitWarning(proto.staleSnapshotText);
       }
       digest.update(blob);

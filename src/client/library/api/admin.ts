@@ -59,7 +59,7 @@ export interface Maintenance {
   moveLeader(endpoint: string, to: bigint, options?: CallOptions): Promise<void>;
   /**
    * Yields the contents of a snapshot file. Rejects at the end if they do not match their checksum. If an etcd-ts member
-   * reports that the snapshot may be stale, emits a process warning or, with `failIfStale`, rejects at the end.
+   * reports that the snapshot may be stale, also rejects at the end; `failIfStale: false` makes that a process warning.
    */
   snapshot(options?: Abortable & { readonly failIfStale?: boolean | undefined }): AsyncIterable<Uint8Array>;
   /** `version` is ignored by "cancel". */

@@ -9,6 +9,7 @@ import type { Fields } from "./fields.js";
 import { children, search, sizes } from "./keys.js";
 import { lease, leases } from "./leases.js";
 import { Monitor } from "./monitor.js";
+import { outcome } from "./outcome.js";
 import { revertPrefix } from "./revert-prefix.js";
 import { diff, history, source, value } from "./values.js";
 import { compact, countPrefix, deleteKey, deletePrefix, put, revert, revision } from "./writes.js";
@@ -31,6 +32,7 @@ const reads = tableOf({
   access,
   revision,
   countPrefix,
+  outcome,
 });
 const writes = tableOf({ put, revert, delete: deleteKey, deletePrefix, revertPrefix, compact });
 

@@ -53,6 +53,12 @@ export class Fields {
     return value;
   }
 
+  leaseId(name: string): bigint {
+    if (!/^[\da-f]{1,16}$/i.test(this.string(name)))
+      throw new RequestError("invalid", "A lease ID has up to 16 hexadecimal digits.");
+    return BigInt.asIntN(64, BigInt(`0x${this.string(name)}`));
+  }
+
   optionalRevision(name: string): number | undefined {
     return this.has(name) ? this.integer(name, 1) : undefined;
   }

@@ -1,15 +1,23 @@
 /** The calls that list keys: a page of the tree, the largest children of a prefix, and search. */
 import { keyToBytes, keyToString } from "../../../client/library/keys.js";
 import { AuthError } from "../../../client/library/index.js";
-import { caveatsOf, sumOf, UsageReader, weightOf, type UsageSummary } from "../../usage/index.js";
+import {
+  caveatsOf,
+  largestOf,
+  remainderText,
+  sumOf,
+  UsageReader,
+  weightOf,
+  type UsageSummary,
+} from "../../usage/index.js";
 import type { Child, ChildPage, SearchPage, Sizes } from "../protocol.js";
 import type { Context } from "./connection.js";
 import type { Fields } from "./fields.js";
 
 const childrenPerPage = 200;
-/** Maximum number of children in a size breakdown, and of the single keys that are examined for it. */
+/** Maximum number of children in a size breakdown, and of the keys at deeper levels that it names. */
 const largestMax = 60;
-const singleKeysMax = 1000;
+const deepKeysMax = 10;
 /** Maximum number of levels that a size breakdown skips because they have only one child. */
 const skippedLevelsMax = 4;
 /** A search call returns after this many matches or scanned keys. */
@@ -34,29 +42,29 @@ export async function children(context: Context, fields: Fields): Promise<ChildP
 
 export async function sizes(context: Context, fields: Fields): Promise<Sizes> {
   const reader = new UsageReader(context.grpc);
-  let prefix: Uint8Array = keyToBytes(fields.string("prefix"));
-  let summary = await reader.summary({ ...queryOf(context, prefix), history: true });
+  const asked = keyToBytes(fields.string("prefix"));
+  const summarize = (prefix: Uint8Array): Promise<UsageSummary> =>
+    reader.summary({ ...queryOf(context, prefix), history: true, largest: largestMax });
+  let prefix: Uint8Array = asked;
+  let summary = await summarize(prefix);
   for (let level = 0; level < skippedLevelsMax && hasOneGroup(summary); level++) {
     prefix = summary.children[0]!.name;
-    summary = await reader.summary({ ...queryOf(context, prefix), history: true });
+    summary = await summarize(prefix);
   }
-  const { total, ungrouped, hasHistory } = summary;
-  const page =
-    weightOf(ungrouped) === 0
-      ? undefined
-      : await reader.children({ ...queryOf(context, prefix), history: true, limit: singleKeysMax });
-  const singles = page?.children.filter(({ isGroup }) => !isGroup) ?? [];
-  const largest = [...summary.children.slice(0, largestMax), ...singles]
-    .sort((a, b) => weightOf(b) - weightOf(a))
-    .slice(0, largestMax);
+  const { total, hasHistory } = summary;
+  const largest = largestOf([...summary.children.slice(0, largestMax), ...summary.largestUngrouped], largestMax);
   const shown = sumOf(largest);
-  // The two listings may be from different revisions.
   const restOf = (name: keyof Sizes["rest"]): number => Math.max(0, total[name] - shown[name]);
-  const caveats = caveatsOf(summary);
-  if (page?.next && singles.length < ungrouped.keys)
-    caveats.push(`Single keys are ranked among the first ${singleKeysMax.toLocaleString("en-US")} children only.`);
-  const rest = { keys: restOf("keys"), bytes: restOf("bytes"), oldBytes: restOf("oldBytes") };
-  return { parent: keyToString(prefix), total, children: largest.map(childOf), rest, hasHistory, caveats };
+  return {
+    parent: keyToString(prefix),
+    total,
+    children: largest.map(childOf),
+    rest: { keys: restOf("keys"), bytes: restOf("bytes"), oldBytes: restOf("oldBytes") },
+    largestKeys: summary.children.length === 0 ? [] : summary.largestKeys.slice(0, deepKeysMax).map(childOf),
+    remainder: remainderText(summary, asked, await reader.inUseBytes({ deadline: context.deadline() })),
+    hasHistory,
+    caveats: caveatsOf(summary),
+  };
 }
 
 function hasOneGroup({ children, ungrouped, isPartial }: UsageSummary): boolean {

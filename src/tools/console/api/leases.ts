@@ -1,7 +1,6 @@
 /** The calls that read leases. */
 import type { Lease, ResponseOf } from "../protocol.js";
 import type { Context } from "./connection.js";
-import { RequestError } from "./failure.js";
 import type { Fields } from "./fields.js";
 import { leaseText } from "./values.js";
 
@@ -25,7 +24,5 @@ export async function leases(context: Context, fields: Fields): Promise<Response
 }
 
 export function lease(context: Context, fields: Fields): Promise<Lease | null> {
-  const id = fields.string("id");
-  if (!/^[\da-f]{1,16}$/i.test(id)) throw new RequestError("invalid", "A lease ID has up to 16 hexadecimal digits.");
-  return describe(context, BigInt.asIntN(64, BigInt(`0x${id}`)), keysMax);
+  return describe(context, fields.leaseId("id"), keysMax);
 }

@@ -9,6 +9,7 @@ import {
   loadReportsOf,
   loadTables,
   StateRefresher,
+  timingOf,
   type CheckResult,
   type ClusterState,
 } from "../../doctor/index.js";
@@ -53,7 +54,7 @@ export class Monitor {
     const checks = diagnose(state, this.#options).map((check) =>
       check.name === consistency?.name && check.status !== "findings" ? consistency : check,
     );
-    return overviewOf(state, checks, this.#samples, this.#options.heartbeatMs);
+    return overviewOf(state, checks, this.#samples, timingOf(state, this.#options).limits.heartbeatMs);
   }
 
   async clients(): Promise<Clients> {

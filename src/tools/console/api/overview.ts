@@ -12,10 +12,9 @@ import {
   type CheckResult,
   type ClusterState,
 } from "../../doctor/index.js";
+import { syncBudgetMs } from "../../tuning/index.js";
 import type { MemberRow, Overview, Sample } from "../protocol.js";
 
-/** etcd's guidance for the 99th percentile of WAL fsyncs. */
-const fsyncBudgetMs = 10;
 const severities = ["critical", "warning", "info"];
 
 export function overviewOf(
@@ -44,7 +43,7 @@ export function overviewOf(
       .filter(({ status }) => status === "skipped" || status === "pending")
       .map(({ name, reasons }) => ({ name, reason: reasons[0]! })),
     samples,
-    budgets: { latencyMs: heartbeatMs, fsyncMs: fsyncBudgetMs },
+    budgets: { latencyMs: heartbeatMs, fsyncMs: syncBudgetMs.general },
   };
 }
 

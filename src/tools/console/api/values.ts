@@ -1,7 +1,7 @@
 /** The calls that read one key: its value, its history, and the difference between two of its versions. */
 import { structuredPatch } from "diff";
 import { CompactedError, type Entry } from "../../../client/library/index.js";
-import type { Diff, History, ResponseOf, ValuePage, Version } from "../protocol.js";
+import type { Diff, History, ResponseOf, ValuePage, Version, View } from "../protocol.js";
 import { DecodedValue } from "../values/decoded-value.js";
 import { sourceOf } from "../values/source.js";
 import type { Context } from "./connection.js";
@@ -44,7 +44,7 @@ export async function source(context: Context, fields: Fields): Promise<Response
   if (entry === undefined) throw new RequestError("invalid", "The key does not exist.");
   if (!fields.flag("reveal") && new DecodedValue(entry, context.separator, false).isSecret)
     throw new RequestError("denied", "The value is a secret. Reveal it first.");
-  return { ...sourceOf(entry.value), modRevision: entry.modRevision };
+  return { ...sourceOf(entry.value), modRevision: entry.modRevision, lease: versionOf(entry).lease };
 }
 
 /** Walks back one version at a time, so the cost does not depend on the traffic of other keys. */
@@ -102,14 +102,21 @@ export async function diff(context: Context, fields: Fields): Promise<Diff> {
   const present = sides.filter((side) => side !== undefined);
   const isSecret = present.some((side) => side.isSecret);
   const isMasked = isSecret && !fields.flag("reveal");
-  const view = present[0]?.views.find((each) => present.every(({ views }) => views.includes(each)));
+  const common = present[0]?.views.filter((each) => present.every(({ views }) => views.includes(each))) ?? [];
+  // A structured view hides a change of the formatting.
+  const differs = (each: View): boolean => sides[0]?.render(each) !== sides[1]?.render(each);
+  const view = (isMasked ? undefined : common.find(differs)) ?? common[0];
   if (view === undefined) return { lines: [], isSecret, note: isMasked ? "The value is masked." : null };
   const folded = sides.map((side) => side?.render(view, true));
   const isFolded = folded[0] !== folded[1];
   const [before = "", after = ""] = isFolded ? folded : sides.map((side) => side?.render(view));
   const patch = structuredPatch("", "", before, after, "", "", { context: 4, timeout: diffMsMax });
   if (patch === undefined) return { lines: [], isSecret, note: "The versions differ too much to be compared." };
-  const lines = patch.hunks.flatMap((hunk) => [`@line ${hunk.newStart}`, ...hunk.lines.filter(isContentLine)]);
+  // The library marks each side that lacks a final line break, which matters only if the other side has one.
+  const isEndChanged = before !== "" && after !== "" && before.endsWith("\n") !== after.endsWith("\n");
+  const withRemark = (line: string): string[] =>
+    line.startsWith("\\") ? (isEndChanged ? ["@no line break at the end"] : []) : [line];
+  const lines = patch.hunks.flatMap((hunk) => [`@line ${hunk.newStart}`, ...hunk.lines.flatMap(withRemark)]);
   const shown = lines.slice(0, diffLinesMax);
   const isCut = lines.length > diffLinesMax || shown.some((line) => line.length > diffLineLengthMax);
   const notes = [
@@ -122,6 +129,3 @@ export async function diff(context: Context, fields: Fields): Promise<Diff> {
   const note = notes.filter((each) => each !== false).join(" ") || null;
   return { lines: shown.map((line) => line.slice(0, diffLineLengthMax)), isSecret, note };
 }
-
-/** The other lines say "\ No newline at end of file". */
-const isContentLine = (line: string): boolean => !line.startsWith("\\");

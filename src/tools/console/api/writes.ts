@@ -1,6 +1,6 @@
 /** The calls that change the cluster. Each write is conditional on the state that the user saw. */
 import { keyToBytes } from "../../../client/library/keys.js";
-import { OutcomeUnknownError, UnavailableError, type Transaction } from "../../../client/library/index.js";
+import { OutcomeUnknownError, UnavailableError } from "../../../client/library/index.js";
 import { prefixEnd } from "../../../platform/base/index.js";
 import { CompareResult, comparison, deleteOp, kvRpc } from "../../../proto/index.js";
 import type { ResponseOf, WriteResult } from "../protocol.js";
@@ -8,18 +8,7 @@ import { bytesOfSource } from "../values/source.js";
 import type { Context } from "./connection.js";
 import { failureOf, RequestError } from "./failure.js";
 import type { Fields } from "./fields.js";
-
-/** Applies `change` if the key is still at the revision `expected`. */
-async function compareAndSwap(
-  { values }: Context,
-  fields: Fields,
-  change: (transaction: Transaction<Uint8Array>, key: string) => Transaction<Uint8Array>,
-): Promise<WriteResult> {
-  const key = fields.nonEmpty("key");
-  const guarded = values.atomic().check({ key, modRevision: fields.integer("expected", 0) });
-  const result = await change(guarded, key).otherwise().get(key).commit();
-  return { ok: result.ok, revision: result.ok ? result.revision : (result.entries[0]?.modRevision ?? 0) };
-}
+import { leaseText } from "./values.js";
 
 /** Reports the failure of a read that precedes a write. A write that times out has an unknown outcome instead. */
 function rethrowUnsent(error: unknown): never {
@@ -27,30 +16,54 @@ function rethrowUnsent(error: unknown): never {
   throw new RequestError("unavailable", `The write was not sent, so nothing was changed: ${failureOf(error).message}`);
 }
 
-/** Keeps the key's lease. A change of the lease also changes the revision, so the condition covers it. */
-export async function put(context: Context, fields: Fields): Promise<WriteResult> {
+/**
+ * Writes a value, or deletes the key if there is none, provided that the key is still at the revision `expected`. The key
+ * keeps its lease, whose change would also change the revision. An absent key gets `oldLease`, if that still exists.
+ */
+async function compareAndSwap(
+  { etcd, values, read }: Context,
+  fields: Fields,
+  put?: { readonly value: Uint8Array; readonly oldLease: bigint | undefined },
+): Promise<WriteResult> {
+  const key = fields.nonEmpty("key");
+  const current = put && (await values.get(key, read).catch(rethrowUnsent));
+  const needsOldLease = current === undefined && put?.oldLease !== undefined;
+  const lease = needsOldLease ? (await etcd.leases.get(put.oldLease).catch(rethrowUnsent))?.id : current?.lease;
+  const guarded = values.atomic().check({ key, modRevision: fields.integer("expected", 0) });
+  const changed = put === undefined ? guarded.delete(key) : guarded.put(key, put.value, { lease });
+  const result = await changed.otherwise().get(key).commit();
+  const found = result.ok ? undefined : result.entries[0];
+  const next = found === undefined ? lease : found.lease;
+  return {
+    ok: result.ok,
+    revision: result.ok ? result.revision : (found?.modRevision ?? 0),
+    lease: next === undefined ? null : leaseText(next),
+  };
+}
+
+export function valueOfPut(fields: Fields): Uint8Array {
   const encoding = fields.choice("encoding", ["text", "crlf", "hex"]);
   const value = bytesOfSource({ encoding, content: fields.string("content") });
   if (value instanceof Error) throw new RequestError("invalid", value.message);
-  const current = await context.values.get(fields.nonEmpty("key"), context.read).catch(rethrowUnsent);
-  return compareAndSwap(context, fields, (transaction, key) => transaction.put(key, value, { lease: current?.lease }));
+  return value;
 }
 
-/** Writes an old value again. A deleted key returns with its old lease, if that still exists. */
+export async function put(context: Context, fields: Fields): Promise<WriteResult> {
+  const oldLease = fields.has("lease") ? fields.leaseId("lease") : undefined;
+  return compareAndSwap(context, fields, { value: valueOfPut(fields), oldLease });
+}
+
+/** Writes an old value again. */
 export async function revert(context: Context, fields: Fields): Promise<WriteResult> {
-  const { etcd, values, read } = context;
-  const old = await values
-    .get(fields.nonEmpty("key"), { ...read, revision: fields.integer("revision", 1) })
+  const old = await context.values
+    .get(fields.nonEmpty("key"), { ...context.read, revision: fields.integer("revision", 1) })
     .catch(rethrowUnsent);
   if (old === undefined) throw new RequestError("invalid", "The key did not exist at that revision.");
-  const current = await values.get(old.key, read).catch(rethrowUnsent);
-  let { lease } = current ?? old;
-  if (current === undefined && lease !== undefined) lease = (await etcd.leases.get(lease).catch(rethrowUnsent))?.id;
-  return compareAndSwap(context, fields, (transaction, key) => transaction.put(key, old.value, { lease }));
+  return compareAndSwap(context, fields, { value: old.value, oldLease: old.lease });
 }
 
 export function deleteKey(context: Context, fields: Fields): Promise<WriteResult> {
-  return compareAndSwap(context, fields, (transaction, key) => transaction.delete(key));
+  return compareAndSwap(context, fields);
 }
 
 export function rangeOf(fields: Fields): { key: Uint8Array; rangeEnd: Uint8Array } {
@@ -71,9 +84,12 @@ export async function deletePrefix(context: Context, fields: Fields): Promise<Re
   const compare = [{ ...comparison(range.key, targetUnion, CompareResult.LESS), ...range }];
   const request = { compare, success: [deleteOp(range)] };
   try {
-    const { succeeded, responses } = await context.grpc.invoke(kvRpc.Txn, request, { deadline: context.deadline() });
+    const { header, succeeded, responses } = await context.grpc.invoke(kvRpc.Txn, request, {
+      deadline: context.deadline(),
+    });
     const response = responses[0]?.response;
-    return { ok: succeeded, deleted: response?.case === "responseDeleteRange" ? response.value.deleted : 0 };
+    const deleted = response?.case === "responseDeleteRange" ? response.value.deleted : 0;
+    return { ok: succeeded, deleted, revision: header?.revision ?? 0 };
   } catch (error) {
     const { kind, message } = failureOf(error);
     throw kind === "unavailable" ? new OutcomeUnknownError("Unavailable", message) : error;

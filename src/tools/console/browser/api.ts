@@ -46,6 +46,17 @@ export async function call<Name extends keyof Calls>(
   return (await (await post(name, request, signal)).json()) as ResponseOf<Name>;
 }
 
+/** Makes a call that changes the cluster. Without a response, the page cannot know whether it has. */
+export function write<Name extends keyof Calls>(name: Name, request: RequestOf<Name>): Promise<ResponseOf<Name>> {
+  return call(name, request).catch((error: unknown) => {
+    if (error instanceof CallError) throw error;
+    throw new CallError("outcome-unknown", "The console did not respond. Check that etcdctl console is still running.");
+  });
+}
+
+export const isOutcomeUnknown = (error: unknown): boolean =>
+  error instanceof CallError && error.kind === "outcome-unknown";
+
 /** Yields the changes under a prefix. It ends only by throwing. */
 export async function* watch(prefix: string, signal: AbortSignal): AsyncGenerator<ChangeBatch> {
   const { body } = await post("changes", { prefix }, signal);

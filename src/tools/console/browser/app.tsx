@@ -9,7 +9,7 @@ import { LeasesPage } from "./leases.js";
 import { OverviewPage } from "./overview/page.js";
 import { linkTo, useRoute } from "./route.js";
 import { pages, Shortcuts } from "./shortcuts.js";
-import { SharedState, useCall, useShared, type Loaded } from "./state.js";
+import { ClusterServes, SharedState, useCall, useShared, type Loaded } from "./state.js";
 import { Icon, IconButton } from "./ui/icon.js";
 import { Badge, Empty, Loader, Notice, type Tone } from "./ui/parts.js";
 import { toggleTheme } from "./ui/theme.js";
@@ -90,13 +90,18 @@ function Frame() {
     setLoadedWith(quorum);
   }, [quorum]);
   if (overview.error?.kind === "token") return <SignIn />;
+  const isServing = overview.error === undefined && quorum !== "lost" && quorum !== "unreachable";
   return (
     <>
       <Header page={page} overview={overview} />
       <main class={page === "keys" ? "wide" : ""}>
         <Banner overview={overview} />
         {page === "overview" && <OverviewPage overview={overview} />}
-        {page === "keys" && <KeysPage parameters={parameters} />}
+        {page === "keys" && (
+          <ClusterServes.Provider value={isServing}>
+            <KeysPage parameters={parameters} />
+          </ClusterServes.Provider>
+        )}
         {page === "clients" && <ClientsPage />}
         {page === "leases" && <LeasesPage parameters={parameters} />}
         {page === "access" && <AccessPage />}

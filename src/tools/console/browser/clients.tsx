@@ -1,4 +1,4 @@
-/** The clients and prefixes that cause the most load, across all members. */
+/** The clients, prefixes and keys that cause the most load, across all members. */
 import type { LoadRow } from "../protocol.js";
 import { keyText, percentText } from "./format.js";
 import { useCall } from "./state.js";
@@ -14,18 +14,19 @@ export function ClientsPage() {
         <>
           <div>
             <h1>Clients</h1>
-            <p class="muted">The heaviest clients and prefixes of the last minute, estimated from samples.</p>
+            <p class="muted">The heaviest clients, prefixes and keys of the last minute, estimated from samples.</p>
           </div>
           {gaps.length > 0 && (
             <Notice tone="plain" title="The load on these members is unknown.">
               {gaps.join("; ")}
             </Notice>
           )}
-          {tables.map(({ title, clients, prefixes }) => (
+          {tables.map(({ title, clients, prefixes, keys }) => (
             <Card key={title} title={title[0]!.toUpperCase() + title.slice(1)}>
               <div class="rankings">
                 <Ranking title={title} subject="Client" rows={clients} />
                 {prefixes.length > 0 && <Ranking title={title} subject="Prefix" rows={prefixes} />}
+                {keys.length > 0 && <Ranking title={title} subject="Key" rows={keys} />}
               </div>
             </Card>
           ))}

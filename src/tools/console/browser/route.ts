@@ -45,11 +45,17 @@ export function numberIn(parameters: Parameters, name: string): number | undefin
   return /^[1-9]\d{0,14}$/.test(parameters[name] ?? "") ? Number(parameters[name]) : undefined;
 }
 
+/** An event on the window. If a listener prevents its default, the page keeps its view and address. */
+export const beforeRouteEvent = "beforeroute";
+
 export function useRoute(): Route {
   const [hash, setHash] = useState(location.hash);
   useEffect(() => {
-    const update = (): void => setHash(location.hash);
-    update();
+    const update = ({ oldURL }: HashChangeEvent): void => {
+      if (dispatchEvent(new Event(beforeRouteEvent, { cancelable: true }))) setHash(location.hash);
+      else history.pushState(null, "", oldURL);
+    };
+    setHash(location.hash);
     addEventListener("hashchange", update);
     return () => removeEventListener("hashchange", update);
   }, []);

@@ -13,6 +13,9 @@ interface Shared extends Settings {
 
 export const SharedState = createContext<Shared | null>(null);
 
+/** Whether the last overview found the console running and the cluster with a quorum. */
+export const ClusterServes = createContext(true);
+
 export const useShared = (): Shared => useContext(SharedState)!;
 
 export interface Loaded<Data> {

@@ -1,5 +1,6 @@
 /** The types that checks share, and the record in which a check notes what it finds. */
 import type { ClusterState, MemberState, Observed } from "../state.js";
+import type { ClusterTiming } from "../timing.js";
 
 /** "critical" needs action now, "warning" soon, and "info" only if it is unintended. */
 export type Severity = "critical" | "warning" | "info";
@@ -7,6 +8,7 @@ export type Severity = "critical" | "warning" | "info";
 /** Each needs a scenario in test/e2e/doctor/ that follows its advice. */
 export const findingIds = [
   "backup-conflict",
+  "backup-gap",
   "backup-late",
   "certificate-expiry",
   "client-certificate-expiry",
@@ -14,12 +16,14 @@ export const findingIds = [
   "corrupt-alarm",
   "different-clusters",
   "disk-nearly-full",
+  "disk-over-budget",
   "downgrade-in-progress",
   "endpoint-unreachable",
   "even-voters",
   "fragmented",
   "frequent-leader-changes",
   "hash-mismatch",
+  "key-index-full",
   "large-prefixes",
   "lease-leak",
   "member-diverged",
@@ -65,13 +69,7 @@ export interface Finding {
   readonly fix: string;
 }
 
-/** The cluster's timing flags, which members do not report. */
-export interface Settings {
-  readonly heartbeatMs: number;
-  readonly electionMs: number;
-}
-
-export type Check = (state: ClusterState, notes: Notes, settings: Settings) => void;
+export type Check = (state: ClusterState, notes: Notes, timing: ClusterTiming) => void;
 
 /** Time after its start, which includes loading a large database, by which a member has measured everything once. */
 const warmUpMs = 600_000;

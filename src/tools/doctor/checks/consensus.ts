@@ -1,5 +1,4 @@
 /** Checks of membership and replication. */
-import { recommendTiming } from "../../tuning/index.js";
 import {
   isDiskLow,
   isLeader,
@@ -15,7 +14,8 @@ import {
   type ClusterState,
   type MemberState,
 } from "../state.js";
-import { ageText, counted, metricOf, namesOf, rollingRestart, uptimeMsOf, type Check, type Notes } from "./check.js";
+import { ageText, counted, metricOf, namesOf, uptimeMsOf, type Check, type Notes } from "./check.js";
+import { assumptionsOf, timingSteps } from "./timing-advice.js";
 import { addVoterSteps, learnerRemoval, lostMemberStep, replacementFinding } from "./membership-advice.js";
 
 const lagEntriesMax = 1000;
@@ -80,8 +80,8 @@ function checkEndpoints({ endpoints, members }: ClusterState, notes: Notes): voi
 
 const noQuorumFix =
   "Restart or reconnect the missing members. If a majority is lost permanently, copy the remaining data directories " +
-  "and continue from an intact member with `--force-new-cluster` and, on etcd-ts, --force-new-cluster-keep-wal. " +
-  "Read docs/recovery.md first, because the first flag alone can also discard the last writes that it has. " +
+  "and continue from an intact member with `--force-new-cluster`. " +
+  "Read docs/recovery.md first, which says how to choose that member. " +
   "Restore a backup only if no member's data survives, or if the backup is newer.";
 
 const fullMembersOf = (state: ClusterState): MemberState[] =>
@@ -248,7 +248,7 @@ export const failureTolerance: Check = (state, notes) => {
       severity: isAtLimit && includesVoter ? "critical" : "warning",
       summary: `${counted(quarantined.length, "member")} ${quarantined.length === 1 ? "is" : "are"} quarantined${includesVoter ? consequence : ""}`,
       evidence: [...quarantined.map(({ name }) => `${name} takes no part in Raft`), tally],
-      fix: "Keep its data directory, and do not stop another voter. A restart does not end a quarantine; follow docs/divergence.md.",
+      fix: "Keep its data directory, and do not stop another voter. A restart does not end a quarantine; follow docs/corruption.md.",
     });
   }
   if (silent.length > 0) {
@@ -309,9 +309,8 @@ export const lag: Check = (state, notes) => {
 
 const divergenceFix =
   "Delete nothing yet: the member that differs may hold the only good data. Start any member that is down, copy each " +
-  "data directory, and decide which side to keep, as docs/divergence.md describes. To keep the majority, replace the " +
-  "member that differs. To keep that member, stop all members and start it once with --force-new-cluster and, " +
-  "on etcd-ts, --force-new-cluster-keep-wal. Without the second flag, it may also discard acknowledged writes that it has.";
+  "data directory, and decide which side to keep, as docs/corruption.md describes. To keep the majority, replace the " +
+  "member that differs. To keep that member, stop all members and start it once with --force-new-cluster.";
 
 /** Describes what a member's own comparison with its peers has found or, if it cannot be asked, what theirs has. */
 function divergenceOf(state: ClusterState, member: MemberState): string[] {
@@ -395,7 +394,7 @@ function compareHashes(state: ClusterState, notes: Notes): void {
   });
 }
 
-export const leaderChanges: Check = (state, notes, { electionMs }) => {
+export const leaderChanges: Check = (state, notes, timing) => {
   const evidence = notes
     .observed(state, (member) => metricOf(member, "etcd_server_leader_changes_seen_total"))
     .flatMap(([member, seen]) => {
@@ -405,8 +404,9 @@ export const leaderChanges: Check = (state, notes, { electionMs }) => {
       const isFrequent = changes / Math.max(1, uptimeMs / hourMs) > leaderChangesPerHourMax;
       return isFrequent ? [`${member.name} has seen ${changes} changes in ${ageText(Math.max(60_000, uptimeMs))}`] : [];
     });
-  const { value } = recommendTiming({ unstableElectionMs: electionMs })["election-timeout"];
-  const fix = `Look for slow disks, packet loss and CPU starvation, or ${rollingRestart(`--election-timeout=${value}`)}.`;
+  if (evidence.length > 0) evidence.push(...assumptionsOf(timing));
+  const steps = timingSteps({ unstableElectionMs: timing.highest.electionMs }, timing);
+  const fix = `Look for slow disks, packet loss and CPU starvation. Otherwise, ${steps}`;
   notes.reportIfAny({
     id: "frequent-leader-changes",
     severity: "warning",

@@ -1,4 +1,5 @@
 /** Checks of certificates and of access to the members' ports. */
+import { shellWord } from "../../../platform/base/index.js";
 import { printable } from "../../cli/index.js";
 import { certificatesOf, isUp, loadReportsOf, type Certificate, type ClusterState, type PortState } from "../state.js";
 import { ageText, type Check, type Notes } from "./check.js";
@@ -96,7 +97,7 @@ function httpsUpdate({ id, ports }: ClusterState["members"][number]): string[] {
     .map(({ url }) => url)
     .join();
   return urls.includes("http:")
-    ? [`\`etcdctl member update ${id?.toString(16)} --peer-urls=${urls.replaceAll("http:", "https:")}\``]
+    ? [`\`etcdctl member update ${id?.toString(16)} --peer-urls=${shellWord(urls.replaceAll("http:", "https:"))}\``]
     : [];
 }
 
@@ -114,8 +115,8 @@ export const ports: Check = (state, notes) => {
     summary: "Any host that can reach a peer port can read and change all data",
     evidence: urls("peer", ({ isOpen }) => isOpen.value === true).map((url) => `${url} requires no client certificate`),
     fix:
-      "Restrict the port with a firewall, or use TLS. For TLS, restart the members one at a time with --peer-cert-file, --peer-key-file, --peer-trusted-ca-file and `--peer-client-cert-auth`. " +
-      `Then, for one member at a time, run its command and restart it with https in its peer URL flags: ${state.members.flatMap(httpsUpdate).join(", ") || "all use https already"}.`,
+      "Restrict the port with a firewall, or use TLS. For TLS, restart the members one at a time with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file. " +
+      `Then, for one member at a time, run its command and restart it with \`--peer-client-cert-auth\` and https in its peer URL flags: ${state.members.flatMap(httpsUpdate).join(", ") || "all use https already"}.`,
   });
   notes.reportIfAny({
     id: "open-client-port",

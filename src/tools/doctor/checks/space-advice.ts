@@ -1,5 +1,7 @@
 /** Chooses the least destructive way to make room in the database: defragment, compact, raise the quota, or delete. */
+import { shellWord } from "../../../platform/base/index.js";
 import { textOf } from "../../cli/index.js";
+import { namespacesPrefix } from "../namespaces.js";
 import {
   compactRevisionOf,
   isQuarantined,
@@ -49,7 +51,7 @@ export function defragmentSteps(state: ClusterState): string {
   const target =
     serving.length === state.members.length && serving.every(isAdvertised)
       ? "--cluster"
-      : `--endpoints=${serving.map(({ endpoint }) => endpoint).join()}`;
+      : `--endpoints=${shellWord(serving.map(({ endpoint }) => endpoint).join())}`;
   return [
     serving.length > 0 &&
       `Run \`etcdctl defrag ${target} ${longTimeout}\`, which blocks etcd members, but not etcd-ts members, one at a time.`,
@@ -88,7 +90,7 @@ const isShellSafe = (prefix: string): boolean => /^[\w/][\w/.:-]*$/.test(prefix)
 export const duCommand = (prefix: string): string => `\`etcdctl du${isShellSafe(prefix) ? ` ${prefix}` : ""}\``;
 
 export function listDeletionsCommand({ losses }: Deletion): string {
-  const prefix = losses.length === 1 ? textOf(losses[0]!.prefix) : "";
+  const prefix = losses.length === 0 ? namespacesPrefix : losses.length === 1 ? textOf(losses[0]!.prefix) : "";
   return `\`etcdctl revert ${isShellSafe(prefix) ? prefix : "'' --allow-empty-prefix"} --list-deletions\``;
 }
 

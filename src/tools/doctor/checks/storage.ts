@@ -1,7 +1,7 @@
 /** Checks of the database's size and contents, and of its backups. */
-import { bytesText } from "../../../platform/base/index.js";
+import { bytesText, quoteBytes, shellWord } from "../../../platform/base/index.js";
 import { printable, textOf } from "../../cli/index.js";
-import { caveatsOf, weightOf, type UsageSummary } from "../../usage/index.js";
+import { caveatsOf, remainderText, weightOf, type Usage, type UsageSummary } from "../../usage/index.js";
 import {
   backupMsOf,
   dataShareOf,
@@ -13,10 +13,22 @@ import {
   serverOf,
   servingVotersOf,
   type ClusterState,
+  type Deletion,
   type MemberState,
   type Observed,
 } from "../state.js";
-import { ageText, counted, metricOf, namesOf, percent, rollingRestart, type Check, type Notes } from "./check.js";
+import {
+  ageText,
+  counted,
+  metricOf,
+  namesOf,
+  percent,
+  rollingRestart,
+  type Check,
+  type Finding,
+  type Notes,
+} from "./check.js";
+import { checkKeyIndex } from "./key-index.js";
 import {
   compactCommand,
   defragmentSteps,
@@ -39,6 +51,7 @@ const uncompactedRevisionsMin = 10_000;
 const pageOverheadMax = 3;
 const compactionAgeMsMax = 86_400_000;
 const backupAgeMsMax = 300_000;
+const namespacesShown = 10;
 /** Number of prefixes shown at each level, and their minimum share of all data. */
 const prefixesShown = 3;
 const prefixShareMin = 0.05;
@@ -62,19 +75,28 @@ function maintenanceNote(members: readonly MemberState[]): string {
   return states.includes(0) ? "" : " On etcd-ts, set --auto-maintenance.";
 }
 
+/** Returns the members at which a metric of --contain-growth is set. The prefix is "" if a member does not reveal it. */
+function prefixesIn(members: readonly MemberState[], metric: string): { name: string; prefix: string }[] {
+  return members.flatMap(({ name, metrics, load }) =>
+    (metrics.value?.series(metric) ?? []).map(({ labels }) => ({
+      name,
+      prefix: labels["prefix"] || quoteBytes(load.value?.growingPrefix ?? new Uint8Array()).slice(1, -1),
+    })),
+  );
+}
+
+const prefixText = (prefix: string): string => (prefix === "" ? "a prefix that its log output names" : `"${prefix}"`);
+
 function checkContainment(state: ClusterState, notes: Notes): void {
-  const restrictions = notes
-    .observed(state, (member) => member.metrics, state.members.filter(isUp))
-    .flatMap(([{ name }, metrics]) =>
-      metrics.series("etcd_contained_prefix").map(({ labels }) => ({ name, prefix: labels["prefix"] ?? "" })),
-    );
+  const members = notes.observed(state, (member) => member.metrics, state.members.filter(isUp)).map(([one]) => one);
+  const restrictions = prefixesIn(members, "etcd_contained_prefix");
   const [prefix, ...others] = new Set(restrictions.map((each) => each.prefix));
   if (prefix === undefined) return;
   notes.report({
     id: "prefix-contained",
     severity: "critical",
     summary: "A prefix is filling the database, so puts under it are rejected",
-    evidence: restrictions.map((each) => `${each.name} rejects puts under "${each.prefix}"`),
+    evidence: restrictions.map((each) => `${each.name} rejects puts under ${prefixText(each.prefix)}`),
     fix: releaseSteps(state, others.length === 0 ? prefix : ""),
   });
 }
@@ -92,6 +114,7 @@ function checkDisks({ members }: ClusterState, notes: Notes): void {
 
 export const quota: Check = (state, notes) => {
   checkContainment(state, notes);
+  checkKeyIndex(state, notes);
   const full = notes.observed(state, sizeOf).filter(([, size]) => size.total >= quotaShare.warning * size.quota);
   const evidence = full.map(
     ([{ name }, size]) =>
@@ -126,6 +149,8 @@ export const quota: Check = (state, notes) => {
   checkDisks(state, notes);
   const severity = full.some(([, size]) => size.total >= quotaShare.critical * size.quota) ? "critical" : "warning";
   const fix = shrinkSteps(state, fullMembers);
+  for (const { name, prefix } of prefixesIn(fullMembers, "etcd_growing_prefix"))
+    evidence.push(`${name}: most of the newest data is under ${prefixText(prefix)}`);
   notes.reportIfAny({ id: "near-quota", severity, summary: "The database is near its quota", evidence, fix });
 };
 
@@ -175,7 +200,7 @@ export const compaction: Check = (state, notes) => {
     // etcd does not report the size of its history.
     if (hasHistory ? total.oldBytes > total.bytes : inUseBytes > pageOverheadMax * liveBytes)
       evidence.push(
-        `old revisions occupy about ${bytesText(hasHistory ? total.oldBytes : inUseBytes - liveBytes)}, and current keys ${bytesText(total.bytes)}`,
+        `old revisions occupy ${hasHistory ? bytesText(total.oldBytes) : `about ${bytesText(inUseBytes - liveBytes)}`}, and current keys ${bytesText(total.bytes)}`,
       );
   } else if (state.usage?.value !== undefined) notes.skip("cannot measure all current keys");
   const fix = `Run ${command}. Unless a client such as Kubernetes compacts, ${rollingRestart("--auto-compaction-retention=1h")}.`;
@@ -191,21 +216,38 @@ export const compaction: Check = (state, notes) => {
 export const deletions: Check = ({ deletion: { value: deletion, error } }, notes) => {
   if (error !== undefined) return notes.skip(`cannot count the keys: ${error}`);
   if (deletion === "denied") notes.inapplicable = "this user may not read all keys";
-  else if (deletion !== null)
-    notes.report({
-      id: "recent-deletion",
-      severity: "info",
-      summary: "Many keys were deleted recently, which can be undone until the next compaction",
-      evidence: deletion.losses.map(
-        ({ prefix, before, after }) =>
-          `${printable(textOf(prefix)) || "all prefixes"}: ${before} keys at revision ${deletion.revision}, and ${after} now`,
-      ),
-      fix: `Find the deletion with ${listDeletionsCommand(deletion)}. If it was an accident, undo it as docs/revert.md describes, from the snapshot if a compaction comes first. Otherwise there is nothing to do.`,
-    });
+  else if (deletion !== null) notes.report(deletionFinding(deletion));
 };
 
-function describePrefix({ name, keys, bytes, oldBytes, isEstimate }: UsageSummary["children"][number]): string {
-  const history = oldBytes > 0 ? `, and about ${bytesText(oldBytes)} of old revisions` : "";
+function deletionFinding(deletion: Deletion): Finding {
+  const { revision, losses, namespaces } = deletion;
+  const more = namespaces.length > namespacesShown ? `, and ${namespaces.length - namespacesShown} more` : "";
+  const search =
+    namespaces.length === 0
+      ? `Find the deletion with ${listDeletionsCommand(deletion)}.`
+      : `See what a namespace held with \`etcdctl revert --namespace ${namespaces[0]}\`, which changes nothing.`;
+  return {
+    id: "recent-deletion",
+    severity: "info",
+    summary: `${namespaces.length === 0 ? "Many keys were" : "A Kubernetes namespace was"} deleted recently, which can be undone until the next compaction`,
+    evidence: [
+      ...(namespaces.length === 0 ? [] : [`namespaces: ${namespaces.slice(0, namespacesShown).join(", ")}${more}`]),
+      ...losses.map(
+        ({ prefix, before, after }) =>
+          `${printable(textOf(prefix)) || "all prefixes"}: ${before} keys at revision ${revision}, and ${after} now`,
+      ),
+    ],
+    fix: `${search} If it was an accident, undo it as docs/revert.md describes, from the snapshot if a compaction comes first. Otherwise there is nothing to do.`,
+  };
+}
+
+const historyText = ({ oldBytes }: Usage): string =>
+  oldBytes > 0 ? `, and ${bytesText(oldBytes)} of old revisions` : "";
+
+function describePrefix(child: UsageSummary["children"][number]): string {
+  const { name, keys, bytes, isEstimate, isGroup } = child;
+  const history = historyText(child);
+  if (!isGroup) return `the key ${printable(textOf(name))}: ${bytesText(bytes)}${history}`;
   return `${printable(textOf(name))}: ${isEstimate ? "about " : ""}${bytesText(bytes)} in ${counted(keys, "key")}${history}`;
 }
 
@@ -214,21 +256,29 @@ export const prefixes: Check = (state, notes) => {
   if (state.usage === null) return;
   if (state.usage.error !== undefined) return notes.skip(`cannot read the sizes: ${state.usage.error}`);
   const summaries = state.usage.value;
-  const { ungrouped, total } = summaries[0]!;
+  const { ungrouped, total, largestKeys } = summaries[0]!;
+  const isSignificant = (part: Usage): boolean => weightOf(part) >= weightOf(total) * prefixShareMin;
   // Each summary after the first breaks down the largest prefix of the one before it.
   const largest = summaries.flatMap(({ children }) => children.slice(0, prefixesShown));
-  const significant = largest.filter((child, i) => i === 0 || weightOf(child) >= weightOf(total) * prefixShareMin);
+  const significant = largest.filter((child, i) => i === 0 || isSignificant(child));
   const flat =
-    weightOf(ungrouped) > weightOf(total) * prefixShareMin
-      ? [`keys without a prefix: ${bytesText(ungrouped.bytes)}`]
+    weightOf(ungrouped) > 0 && isSignificant(ungrouped)
+      ? [`keys without a prefix: ${bytesText(ungrouped.bytes)}${historyText(ungrouped)}`]
       : [];
   const top = textOf(summaries.at(-2)?.children[0]?.name ?? new Uint8Array(0));
+  const remainder = remainderText(summaries[0]!, new Uint8Array(0), Math.max(...state.members.map(inUseBytesOf)));
   const share = Math.max(largeDataShare, ...state.members.map(dataShareOf));
   notes.report({
     id: "large-prefixes",
     severity: "info",
     summary: `The data occupies ${percent(share)} of the quota; these prefixes are the largest`,
-    evidence: [...significant.map(describePrefix), ...flat, ...new Set(summaries.flatMap(caveatsOf))],
+    evidence: [
+      ...significant.map(describePrefix),
+      ...flat,
+      ...largestKeys.filter(isSignificant).map(describePrefix),
+      `all keys: ${bytesText(total.bytes)}${historyText(total)}. ${remainder}`,
+      ...new Set(summaries.flatMap(caveatsOf)),
+    ],
     fix: `Inspect them with ${duCommand(top)}. If the data is needed and will grow, ${raiseQuotaStep(state)}.`,
   });
 };
@@ -240,7 +290,7 @@ function lateBackupFix(state: ClusterState, leader: MemberState): string {
   const step =
     successor === undefined
       ? "Save snapshots until the voters run etcd-ts with --backup-to"
-      : `Run \`etcdctl move-leader ${successor.id?.toString(16)} --endpoints=${leader.endpoint}\``;
+      : `Run \`etcdctl move-leader ${successor.id?.toString(16)} --endpoints=${shellWord(leader.endpoint)}\``;
   return `Only the leader writes the backup, and ${leader.name} runs etcd, which cannot. ${step}.`;
 }
 
@@ -260,6 +310,16 @@ export const backups: Check = (state, notes) => {
     summary: "The backup location holds another cluster, or data that this cluster has lost",
     evidence: flagged("etcd_backup_conflict"),
     fix: "Check whether the cluster still has its keys. If it has lost them, stop it and restore a backup from that location. Only if its data is what you want, restart the etcd-ts members one at a time with --backup-to at an empty location. Keep the existing backup, which may be the only copy of its data.",
+  });
+  notes.reportIfAny({
+    id: "backup-gap",
+    severity: "warning",
+    summary: "Some earlier revisions cannot be restored from the backup",
+    evidence: configured.flatMap(([{ name }, metrics]) => {
+      const gaps = metrics.get("etcd_backup_gaps") ?? 0;
+      return gaps === 0 ? [] : [`${name} reports ${gaps} ${gaps === 1 ? "gap" : "gaps"}`];
+    }),
+    fix: 'Run "etcdutl snapshot list" on the backup location to see which revisions it covers. Check that the location is available, that it keeps up with the writes, and that nothing else deletes from it. A gap cannot be filled, and is reported until it is older than --backup-retention.',
   });
   const backupMs = backupMsOf(state);
   const leader = state.members.find((member) => isLeader(member) && member.metrics.value !== undefined);

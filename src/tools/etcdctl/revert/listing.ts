@@ -1,5 +1,6 @@
 /** What --list-deletions and --list-changes share: reading the changes, and saying what follows from them. */
-import { CommandError, ExitCode, printable, printError } from "../../cli/index.js";
+import { shellWord } from "../../../platform/base/index.js";
+import { bytesOf, CommandError, ExitCode, printError } from "../../cli/index.js";
 import type { FlagName } from "./options.js";
 import type { Run } from "./run.js";
 import { gapsText } from "./source.js";
@@ -8,19 +9,12 @@ import type { Coverage, TimedEvent } from "./stored-events.js";
 /** The flags that a suggested command needs in order to read the same keys from the same source. */
 const keptFlags: readonly FlagName[] = ["namespace", "match", "from", "history", "backup-encryption-key-file"];
 
-/** Quotes a word for a shell such as Bash. */
-function shellWord(word: string): string {
-  if (/^[\w@%+=:,./-]+$/.test(word)) return word;
-  if (printable(word) === word) return `'${word.replaceAll("'", "'\\''")}'`;
-  return `$'${printable(word.replace(/[\\']/g, "\\$&"))}'`;
-}
-
 /** Returns an indented command line that reverts `prefix` from the same source, with further arguments. */
 export function suggestion({ invocation: { flags } }: Run, prefix: string, ...args: string[]): string {
   const kept = keptFlags.filter((name) => flags[name] !== "").flatMap((name) => [`--${name}`, String(flags[name])]);
   const options = [...(prefix === "" ? ["--allow-empty-prefix"] : []), ...kept, ...args];
   const words = prefix.startsWith("-") ? [...options, "--", prefix] : [prefix, ...options];
-  return `  etcdctl revert ${words.map(shellWord).join(" ")}\n`;
+  return `  etcdctl revert ${words.map(bytesOf).map(shellWord).join(" ")}\n`;
 }
 
 /** Calls `visit` with each change of the selected keys, oldest first. Throws CommandError. */

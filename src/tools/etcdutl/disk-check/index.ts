@@ -68,6 +68,6 @@ export const diskCheckCommand = command({
       notify: (line) => printError(`${line}\n`),
     });
     print(format === "json" ? `${JSON.stringify(report)}\n` : reportText(report, format === "table"));
-    if (report.verdict !== "pass") throw new CommandError(verdictExitCodes[report.verdict]);
+    if (verdictExitCodes[report.verdict] !== 0) throw new CommandError(verdictExitCodes[report.verdict]);
   },
 });

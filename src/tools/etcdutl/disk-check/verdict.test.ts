@@ -19,11 +19,11 @@ test("percentiles are reported only if ten samples lie above them", () => {
   assert.deepEqual(percentiles(10_000), [5000, 9900, 9990, 10_000]);
 });
 
-test("a disk passes only if the p99 of both phases is below 1 ms", () => {
-  assert.equal(verdictOf([phase(1000), phase(990, 10)], []).verdict, "pass");
-  assert.equal(verdictOf([phase(1000), phase(989, 11)], []).verdict, "slow");
-  assert.match(verdictOf([phase(989, 11, 9), phase(1000)], []).reason, /9\.000 ms exceeds.*within etcd's general/);
-  assert.match(verdictOf([phase(989, 11, 10), phase(1000)], []).reason, /also exceeds etcd's general/);
+test("the slower phase decides whether a disk is fast, adequate or slow", () => {
+  assert.equal(verdictOf([phase(1000), phase(990, 10, 50)], []).verdict, "fast");
+  assert.equal(verdictOf([phase(1000), phase(989, 11, 1.1)], []).verdict, "adequate");
+  assert.match(verdictOf([phase(989, 11, 10), phase(1000)], []).reason, /within etcd's limit of 10 ms, but exceeds/);
+  assert.equal(verdictOf([phase(989, 11, 10.1), phase(1000)], []).verdict, "slow");
 });
 
 test("too few samples can show that a disk is slow, but not that it is fast", () => {

@@ -70,9 +70,9 @@ export class WalLoad {
       const before = this.#wal.stats();
       await this.#append();
       const after = this.#wal.stats();
-      const syncMs = 1000 * (after.fsyncSeconds - before.fsyncSeconds);
-      syncsMs.push(syncMs);
-      totalsMs.push(syncMs + 1000 * (after.writeSeconds - before.writeSeconds));
+      const totalMs = 1000 * (after.fsyncSeconds - before.fsyncSeconds);
+      totalsMs.push(totalMs);
+      syncsMs.push(Math.max(0, totalMs - 1000 * (after.writeSeconds - before.writeSeconds)));
       if (this.#index % truncationEntries === 0) await this.#truncate();
       if (performance.now() - startMs < intervalMs) await delay(intervalMs);
     } while (performance.now() < endMs);

@@ -1,6 +1,6 @@
 /** One client's watcher, served by an upstream watch that may be shared with other clients. */
 import { EventType, FilterType } from "../../../proto/index.js";
-import type { Event, WatchCreateRequest, WatchResponse } from "../../../proto/index.js";
+import type { Event, ResponseHeader, WatchCreateRequest, WatchResponse } from "../../../proto/index.js";
 
 /** The client stream that a watcher belongs to. */
 export interface WatcherOwner {
@@ -34,7 +34,17 @@ export class ClientWatcher {
     this.#nextRevision = Math.max(this.#nextRevision, nextRevision);
     if (!(wanted.length > 0 || response.created || isLast(response) || (isProgress && progressNotify))) return;
     const events = prevKv ? wanted : wanted.map((event) => ({ ...event, prevKv: undefined }));
-    this.owner.respond({ ...response, watchId: this.id, events });
+    const header = response.created ? response.header : this.limitHeader(response.header);
+    this.owner.respond({ ...response, header, watchId: this.id, events });
+  }
+
+  /**
+   * Lowers a header's revision to the last one of which the client has all events. An etcd member sends each part of
+   * the history under its current revision.
+   */
+  limitHeader(header: ResponseHeader | undefined): ResponseHeader | undefined {
+    const revision = this.#nextRevision - 1;
+    return header !== undefined && revision >= 0 && revision < header.revision ? { ...header, revision } : header;
   }
 
   #wants({ type, kv }: Event): boolean {

@@ -210,7 +210,7 @@ export function grpcProxyCommand(dependencies: ProxyDependencies): Command {
         short: "Runs the gRPC proxy in the foreground",
         long: `Runs the gRPC proxy in the foreground.
 
-Only writes through the same proxy invalidate its cache, so a serializable read can stay stale indefinitely.`,
+A serializable read can miss the last second of writes that bypassed the proxy. Reads with an auth token are not cached.`,
         examples: {
           "Serve three members on a local port":
             "etcd grpc-proxy start --listen-addr 127.0.0.1:23790 --endpoints n1:2379,n2:2379,n3:2379",

@@ -2,6 +2,7 @@
  * The proxy's KV service. Serializable ranges are served from the cache if possible; everything else goes to the
  * cluster.
  */
+import { latin1Of } from "../../../platform/base/index.js";
 import { registry } from "../../../platform/metrics/index.js";
 import { errorOf, GrpcCode } from "../../../proto/errors/index.js";
 import {
@@ -51,9 +52,13 @@ export class KvProxy {
 
   range(call: ClientCall): void {
     const request = decodeRangeRequest(call.request);
+    const send = this.#upstreamSender(call, kvRpc.Range.path, async (store) =>
+      encodeRangeResponse(await store.range(request, call)),
+    );
+    // Only the cluster knows whether a user still exists, and may still read the keys.
+    if (call.token !== undefined) return this.#respond(call, send);
     const canonical = encodeRangeRequest({ ...request, serializable: true });
-    // The cache key includes the token, so that a client cannot get a cached response for a key that it may not read.
-    const cacheKey = `${call.token ?? ""}\0${Buffer.from(canonical).toString("latin1")}`;
+    const cacheKey = latin1Of(canonical);
     if (request.serializable) {
       const cached = this.#cache.get(cacheKey);
       if (cached !== undefined) {
@@ -62,13 +67,10 @@ export class KvProxy {
       }
       this.#misses.inc();
     }
-    const { generation } = this.#cache;
-    const send = this.#upstreamSender(call, kvRpc.Range.path, async (store) =>
-      encodeRangeResponse(await store.range(request, call)),
-    );
+    const ticket = this.#cache.ticket();
     this.#respond(call, async () => {
       const response = await send();
-      this.#cache.add(cacheKey, request, response, generation);
+      this.#cache.add(cacheKey, request, response, ticket);
       return response;
     });
   }

@@ -15,8 +15,6 @@ const releaseRetentionMs = 60_000;
 export class LeasedKey {
   /** Create revision of the leasing key. */
   readonly revision: number;
-  /** Tokens of the clients that are known to have read permission. Undefined represents clients without a token. */
-  readonly readers = new Set<string | undefined>();
   /** The cluster's latest response for this key, or undefined if it must be read again. */
   response: RangeResponse | undefined;
   /**

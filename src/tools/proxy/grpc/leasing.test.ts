@@ -8,6 +8,7 @@ import {
   encodeLeaseGrantResponse,
   encodeWatchResponse,
   newRangeResponse,
+  newTxnResponse,
   type Method,
 } from "../../../proto/index.js";
 import type { KvStore } from "./kv-store.js";
@@ -47,12 +48,12 @@ class FakeCluster {
   }
 
   /** Creates a leasing layer in front of this cluster, with `range` serving the inner store's reads. */
-  serve(t: TestContext, range: KvStore["range"]): void {
+  serve(t: TestContext, range: KvStore["range"], txn?: KvStore["txn"]): LeasingKv {
     // Mock timers, because the 60-second lease would otherwise keep the process alive.
     t.mock.timers.enable({ apis: ["setTimeout"] });
     const client = this as unknown as EtcdClient;
-    const inner = { range } as KvStore;
-    new LeasingKv(inner, { client, namespace: null, prefix: "leases/", logger: silentLogger });
+    const inner = { range, txn } as KvStore;
+    return new LeasingKv(inner, { client, namespace: null, prefix: "leases/", logger: silentLogger });
   }
 }
 
@@ -75,4 +76,26 @@ test("revokes its lease when the watch for release requests is canceled", async 
   cluster.serve(t, async () => newRangeResponse());
   while (cluster.granted < 2n) await delay(10);
   assert.deepEqual(cluster.revoked, [1n]);
+});
+
+test("serves a leased key from memory, except to a client with a token", async (t) => {
+  let reads = 0;
+  const read = () => (reads++, newRangeResponse());
+  const kv = new FakeCluster().serve(
+    t,
+    async () => read(),
+    async () => ({
+      ...newTxnResponse(),
+      succeeded: true,
+      responses: [{ response: { case: "responseRange", value: read() } }],
+    }),
+  );
+  /** Returns whether the cluster was asked. */
+  const isForwarded = async (token?: string): Promise<boolean> => {
+    const before = reads;
+    await kv.range({ key: Buffer.from("a") }, { token, signal: t.signal });
+    return reads > before;
+  };
+  while (await isForwarded()) await delay(10);
+  assert.deepEqual([await isForwarded("t"), await isForwarded("t")], [true, true]);
 });

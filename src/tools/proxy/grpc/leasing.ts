@@ -99,6 +99,8 @@ export class LeasingKv implements KvStore {
     const session = this.#session;
     const readUncached = (): Promise<RangeResponse> => this.#inner.range(request, caller);
     if (rangeEnd.length > 0 || revision > 0 || session?.isAlive !== true) return readUncached();
+    // Only the cluster knows whether a user still exists, and may still read the key.
+    if (caller.token !== undefined) return readUncached();
     const name = latin1Of(key);
     const leased = this.#keys.get(name);
     if (leased !== undefined) return filterResponse(request, await this.#read(leased, key, caller));
@@ -196,10 +198,9 @@ export class LeasingKv implements KvStore {
   }
 
   async #read(leased: LeasedKey, key: Uint8Array, caller: Caller): Promise<RangeResponse> {
-    if (leased.response !== undefined && leased.readers.has(caller.token)) return leased.response;
+    if (leased.response !== undefined) return leased.response;
     const { writes } = leased;
     const response = await this.#inner.range({ key }, caller);
-    leased.readers.add(caller.token);
     if (leased.writes === writes && leased.writesInFlight === 0) leased.cache(response);
     return response;
   }
@@ -224,7 +225,6 @@ export class LeasingKv implements KvStore {
     const leased =
       succeeded && session === this.#session ? this.#keys.add(latin1Of(key), header?.revision ?? 0) : undefined;
     if (leased?.writes === 0) leased.cache(response);
-    leased?.readers.add(caller.token);
     return response;
   }
 

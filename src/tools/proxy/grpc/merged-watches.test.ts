@@ -106,6 +106,23 @@ async function watch(revision: number, request: Partial<WatchCreateRequest> = {}
   return client;
 }
 
+test("a header has no revision beyond the events that the client has been sent", () => {
+  const revisions: number[] = [];
+  const owner = { respond: ({ header }: WatchResponse) => void revisions.push(header!.revision), fail: assert.ifError };
+  const watcher = new ClientWatcher(1n, { ...newWatchCreateRequest(), startRevision: 2 }, owner);
+  const part = decodeWatchResponse(encodeWatchResponse({ ...changes(2, 3), header: { revision: 9 } }));
+  watcher.deliver(part, 4);
+  assert.deepEqual([revisions, watcher.limitHeader(part.header)?.revision], [[3], 3]);
+});
+
+test("live watchers do not wait for a feed that has read only a part of its history", async () => {
+  const live = await watch(9);
+  const late = await watch(9, { startRevision: 2 });
+  await late.upstream.send(3, changes(2, 3));
+  await live.upstream.send(10, changes(10));
+  assert.deepEqual(live.seen, ["created 9", "k10"]);
+});
+
 afterEach(() => {
   for (const { remove } of clients) remove();
   assert.ok(clients.splice(0).every(({ upstream }) => upstream.isCanceled));

@@ -31,10 +31,16 @@ interface Feed {
   nextRevision: number;
   /** Whether the watchers have received the response that confirms the creation. */
   isConfirmed: boolean;
+  /** The highest revision in a header. That of the creation tells how much history there is to read. */
+  clusterRevision: number;
 }
 
 /** Returns a key that is equal for feeds that have the same responses left to send. */
-function positionOf({ topic, nextRevision, isConfirmed }: Omit<Feed, "watch" | "watchers">): string {
+function positionOf({
+  topic,
+  nextRevision,
+  isConfirmed,
+}: Pick<Feed, "topic" | "nextRevision" | "isConfirmed">): string {
   return `${isConfirmed} ${nextRevision} ${topic}`;
 }
 
@@ -67,7 +73,7 @@ export class MergedWatches {
     if (feed === undefined) {
       // The feed may later serve watchers with any options.
       const upstream = { key, rangeEnd, startRevision, prevKv: true, progressNotify: true };
-      feed = { ...start, watch: this.#open(upstream, { token, needsLeader }), watchers: new Set() };
+      feed = { ...start, watch: this.#open(upstream, { token, needsLeader }), watchers: new Set(), clusterRevision: 0 };
       this.#feedsByPosition.set(positionOf(feed), feed);
       void this.#run(feed);
     } else this.#savedWatches.inc();
@@ -86,10 +92,11 @@ export class MergedWatches {
         this.#leavePosition(feed);
         feed.isConfirmed = true;
         feed.nextRevision = watch.nextRevision;
+        feed.clusterRevision = Math.max(feed.clusterRevision, response.header?.revision ?? 0);
         for (const watcher of watchers) watcher.deliver(response, feed.nextRevision);
         // Close at once, or a watcher could join the feed before the loop ends.
         if (isLast(response)) this.#close(feed);
-        else if (watchers.size > 0) this.#share(feed, feed.nextRevision > (response.header?.revision ?? 0));
+        else if (watchers.size > 0) this.#share(feed, feed.nextRevision > feed.clusterRevision);
       }
     } catch (error) {
       for (const watcher of watchers) watcher.owner.fail(error);

@@ -47,6 +47,8 @@ export function checkOptions(options: GrpcProxyOptions): void {
 /** Returns the TLS files for the proxy's listener, or null if clients connect without TLS. Throws ProxyStartError. */
 export function listenTls(options: GrpcProxyOptions, logger: RootLogger): TlsFiles | null {
   const { "cert-file": certFile, "key-file": keyFile, "trusted-ca-file": trustedCaFile } = options;
+  if (options["client-crl-file"] !== "" && trustedCaFile === "")
+    throw new ProxyStartError("--client-crl-file has no effect without --trusted-ca-file");
   const isSelfSigned = certFile + keyFile + trustedCaFile === "";
   if (isSelfSigned && !options["auto-tls"]) return null;
   const suites = unsupportedCipherSuites(options["listen-cipher-suites"]);

@@ -71,7 +71,7 @@ export function servedMethods({
     const response = decodeUsageResponse(
       await upstream.call(path, encodeUsageRequest({ ...request, prefix, start }), call),
     );
-    for (const child of response.children) child.name = namespace.removePrefix(child.name);
+    for (const child of [...response.children, ...response.largest]) child.name = namespace.removePrefix(child.name);
     call.respond(encodeUsageResponse({ ...response, next: namespace.removePrefix(response.next) }));
   };
   const memberList = (call: ClientCall): void => {

@@ -1,6 +1,6 @@
 /**
  * Cache of range responses for serializable reads, which tolerate stale data. Writes through this proxy invalidate the
- * responses that they affect. As in etcd's proxy, other writes do not.
+ * responses that they affect. Other writes take effect when a response expires.
  *
  * Invariant: a response is cached only if no invalidation has happened since it was requested.
  */
@@ -10,6 +10,8 @@ import type { RangeRequest } from "../../../proto/index.js";
 
 const entriesMax = 2048;
 const bytesMax = 64 << 20;
+/** Time from a request until its response expires. */
+const ageMsMax = 1000;
 
 export interface KeySpan {
   readonly key: Uint8Array;
@@ -22,6 +24,14 @@ interface Entry {
   readonly end: string;
   readonly revision: number;
   readonly response: Uint8Array;
+  readonly expiresMs: number;
+}
+
+/** The state of the cache at the time of a request. */
+interface Ticket {
+  /** Counter of invalidations. */
+  readonly generation: number;
+  readonly expiresMs: number;
 }
 
 const openEnd = "\0";
@@ -48,27 +58,29 @@ export class RangeCache {
     this.#size = size;
   }
 
-  /** Counter of invalidations. Read it before sending a request, and pass it to `add`. */
-  get generation(): number {
-    return this.#generation;
+  /** Must be called before sending a request. Pass the result to `add`. */
+  ticket(): Ticket {
+    return { generation: this.#generation, expiresMs: performance.now() + ageMsMax };
   }
 
   get(cacheKey: string): Uint8Array | undefined {
     const entry = this.#entries.get(cacheKey);
-    if (entry === undefined) return undefined;
+    if (entry === undefined || performance.now() >= entry.expiresMs) return undefined;
     this.#entries.delete(cacheKey);
     this.#entries.set(cacheKey, entry);
     return entry.response;
   }
 
-  /**
-   * Caches a response. `cacheKey` must cover everything that the response depends on. `generation` is the value from
-   * when it was requested.
-   */
-  add(cacheKey: string, { key, rangeEnd, revision }: RangeRequest, response: Uint8Array, generation: number): void {
+  /** Caches a response. `cacheKey` must cover everything that the response depends on. */
+  add(
+    cacheKey: string,
+    { key, rangeEnd, revision }: RangeRequest,
+    response: Uint8Array,
+    { generation, expiresMs }: Ticket,
+  ): void {
     if (generation !== this.#generation) return;
     this.#delete(cacheKey);
-    const entry = { key: latin1Of(key), end: latin1Of(rangeEnd), revision, response };
+    const entry = { key: latin1Of(key), end: latin1Of(rangeEnd), revision, response, expiresMs };
     this.#entries.set(cacheKey, entry);
     this.#indexFor(entry).add(cacheKey);
     this.#bytes += response.length;

@@ -24,8 +24,8 @@ export class WatchStream implements StreamEvents, WatcherOwner {
   readonly #call: ClientCall;
   readonly #watches: MergedWatches;
   readonly #logger: Logger;
-  /** The function that removes each watcher, by watch ID. */
-  readonly #watchers = new Map<bigint, () => void>();
+  /** Each watcher and the function that removes it, by watch ID. */
+  readonly #watchers = new Map<bigint, { readonly watcher: ClientWatcher; readonly remove: () => void }>();
   #nextId = 0n;
   #header: ResponseHeader | undefined;
 
@@ -77,18 +77,18 @@ export class WatchStream implements StreamEvents, WatcherOwner {
     if (request.startRevision < 0) return reject(ErrCompacted.message);
     if (!isValidRange(request)) return reject("");
     const watcher = new ClientWatcher(this.#nextId++, request, this);
-    this.#watchers.set(watcher.id, this.#watches.add(watcher, this.#call));
+    this.#watchers.set(watcher.id, { watcher, remove: this.#watches.add(watcher, this.#call) });
   }
 
   #cancel(watchId: bigint): void {
-    const remove = this.#watchers.get(watchId);
-    if (remove === undefined) return;
-    remove();
-    this.respond({ ...newWatchResponse(), header: this.#header, watchId, canceled: true });
+    const entry = this.#watchers.get(watchId);
+    if (entry === undefined) return;
+    entry.remove();
+    this.respond({ ...newWatchResponse(), header: entry.watcher.limitHeader(this.#header), watchId, canceled: true });
   }
 
   #close(): void {
-    for (const remove of this.#watchers.values()) remove();
+    for (const { remove } of this.#watchers.values()) remove();
     this.#watchers.clear();
   }
 }

@@ -309,6 +309,11 @@ impl CallTable {
             .expect("every stream of a connection refers to a live call")
     }
 
+    /// Returns the call with this ID, which must not have ended.
+    pub fn peek(&self, id: u32) -> &Call {
+        &self.slots[index_of(id) as usize].call
+    }
+
     /// Frees the call's slot.
     pub fn remove(&mut self, id: u32) {
         let index = index_of(id);

@@ -19,6 +19,8 @@ pub struct Limits {
     pub granted_bytes_max: usize,
     /// Total size of the large requests that the server works on at a time. See `large_requests.rs`.
     pub large_request_bytes_max: usize,
+    /// Total size of buffered HTTP/1.1 requests above which a request head must fit in one read.
+    pub http_bytes_max: usize,
     /// Maximum bytes per connection in incomplete messages, and in server-streaming requests that are waiting for the
     /// client to half-close. Beyond it, calls fail.
     pub assembly_bytes_max: usize,
@@ -81,6 +83,7 @@ impl Limits {
             connection_window: 16 << 20,
             granted_bytes_max,
             large_request_bytes_max: 64 << 20,
+            http_bytes_max: 64 << 20,
             // Clients interleave their messages, so every call that may be in flight can have a nearly complete message
             // buffered at the same time.
             assembly_bytes_max: in_flight_max * stream_window as usize
@@ -117,6 +120,7 @@ impl Limits {
         for limit in [
             &mut self.granted_bytes_max,
             &mut self.large_request_bytes_max,
+            &mut self.http_bytes_max,
             &mut self.deferred_bytes_max,
             &mut self.overhead_bytes_max,
             &mut self.reading_pending_bytes_max,

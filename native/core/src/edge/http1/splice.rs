@@ -28,6 +28,8 @@ const LINGER_SECS: u32 = 2;
 const SERVER_IDLE_SECS: u32 = 5;
 /// Maximum number of pipelined bytes to read ahead of the request in flight.
 const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
+/// Exceeds the length of every path that a shutdown treats specially.
+const PATH_BYTES_MAX: usize = 64;
 /// A larger request body is read only with a share of the budget for large requests.
 const SMALL_BODY_BYTES_MAX: u64 = 64 << 10;
 /// Maximum size that a body counts as. A client can declare any length, but the HTTP server discards oversized bodies.
@@ -103,6 +105,8 @@ pub struct Splice {
     response: Option<Response>,
     /// Whether the current request can block indefinitely.
     is_long_running: bool,
+    /// The path of the last request, cut to `PATH_BYTES_MAX`.
+    path: Vec<u8>,
     /// The current request's part of the budget for large requests, until its response starts.
     share: Option<Share>,
     /// Bytes from the client that have not been parsed yet.
@@ -156,6 +160,7 @@ impl Splice {
             stage: Stage::Head(0),
             response: None,
             is_long_running: false,
+            path: Vec::new(),
             share: None,
             received,
             to_server: Vec::new(),
@@ -289,6 +294,12 @@ impl Splice {
     pub fn start_shutdown(&mut self) -> bool {
         self.closes = true;
         !matches!(self.stage, Stage::Head(_)) || !self.to_client.is_empty()
+    }
+
+    /// Returns the path of the request in flight, until its response has been written.
+    pub fn current_path(&self) -> Option<&[u8]> {
+        let is_idle = matches!(self.stage, Stage::Head(_) | Stage::Closing);
+        (!is_idle || !self.to_client.is_empty()).then_some(&self.path)
     }
 
     /// Returns the number of buffered request bytes.
@@ -504,6 +515,8 @@ impl Splice {
                 self.is_first = false;
                 let mut paths = options.long_running_paths.iter();
                 self.is_long_running = paths.any(|path| path.as_bytes() == request.path());
+                self.path.clear();
+                self.path.extend(request.path().iter().take(PATH_BYTES_MAX));
                 self.choose_thread(&request);
                 self.stage = Stage::HeadComplete(request);
                 true

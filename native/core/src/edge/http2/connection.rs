@@ -615,6 +615,11 @@ impl Connection {
             .start_shutdown(context.now, &mut self.out.bytes);
     }
 
+    /// Returns whether the second GOAWAY has been sent.
+    pub fn is_draining(&self) -> bool {
+        self.keepalive.is_draining()
+    }
+
     /// Returns whether the second GOAWAY has been sent and the last call has ended.
     pub fn is_drained(&self) -> bool {
         self.keepalive.is_draining() && self.streams.is_empty()

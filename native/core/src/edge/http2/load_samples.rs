@@ -38,7 +38,7 @@ impl Connection {
         let keys = match path.strip_prefix("/etcdserverpb.KV/") {
             Some("Range") => count.max(value_of(response, COUNT)),
             Some("DeleteRange") => deleted.max(value_of(response, DELETED)),
-            Some("RangeStream") => operation_keys(response, 0),
+            Some("RangeStream") => count.max(operation_keys(response, 0)),
             Some("Txn") => count.max(txn_keys(response, TXN_DEPTH_MAX)),
             _ => 0,
         };

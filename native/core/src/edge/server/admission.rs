@@ -228,7 +228,7 @@ impl Server {
             Notice::Serve(client) => self.admit(client),
             Notice::Redirect => self.redirect_clients(),
             Notice::Offline => self.drop_offline_clients(),
-            Notice::Shutdown { grace_ms } => self.requested_grace_ms = Some(grace_ms),
+            Notice::Shutdown(request) => self.requested_shutdown = Some(request),
             Notice::Closed { thread, listener } => {
                 self.assigned[thread] -= 1;
                 self.release_descriptor(listener);

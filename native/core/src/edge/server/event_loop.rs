@@ -7,11 +7,10 @@
 //!
 //! The `Server` is behind a mutex, which the edge thread releases only while it waits for events.
 
-use super::state::{ACCEPTOR, ClientState, Server, Target, mark};
+use super::state::{ClientState, Closing, Server, Target, mark};
 use crate::edge::calls::load_sampler::LoadSampler;
 use crate::edge::http1::splice::Side;
 use crate::edge::http2::keepalive::TickAction;
-use crate::edge::inbox::Notice;
 use crate::edge::shared::DirectWriter;
 use crate::edge::usage::Usage;
 use crate::sync::lock;
@@ -74,7 +73,7 @@ pub fn direct_writer(servers: Vec<Weak<Mutex<Server>>>) -> DirectWriter {
             return false;
         };
         // Only the edge thread sees a shutdown through, and a sleeping one has no other work that this could disturb.
-        if !server.shared.doorbells[thread].is_asleep() || server.close_at.is_some() {
+        if !server.shared.doorbells[thread].is_asleep() || server.closing.is_some() {
             return false;
         }
         let next_timer = server.next_timer();
@@ -148,11 +147,6 @@ impl Server {
         }
     }
 
-    fn is_shutdown_complete(&self) -> bool {
-        self.close_at
-            .is_some_and(|at| self.live_clients() == 0 || self.context.now >= at)
-    }
-
     /// Returns whether work is pending, so that the loop must not block.
     pub(super) fn is_busy(&self) -> bool {
         let can_read = !self.readable.is_empty() && !self.read_gate.is_closed();
@@ -169,7 +163,7 @@ impl Server {
             self.retry_at,
             self.wake_at,
             self.delayed_handshakes.front().map(|&(at, _)| at),
-            self.close_at,
+            self.closing.as_ref().map(Closing::next_timer),
         ];
         times.into_iter().flatten().min()
     }
@@ -224,11 +218,7 @@ impl Server {
         if self.wake_at.take_if(|at| *at <= now).is_some() {
             self.shared.calls.records.wake_if_due();
         }
-        if self.close_at.is_none()
-            && let Some(grace) = self.requested_grace_ms
-        {
-            self.start_shutdown(grace);
-        }
+        self.run_shutdown();
         if now >= self.next_tick {
             self.next_tick =
                 now + (self.context.limits.probe_timeout / 2).clamp(TICK_MIN_US, TICK_US);
@@ -284,35 +274,6 @@ impl Server {
             } else {
                 self.mark_dirty(slot);
             }
-        }
-    }
-
-    fn start_shutdown(&mut self, grace_ms: u64) {
-        self.close_at = Some(self.context.now + grace_ms * 1000);
-        self.listeners.clear();
-        if self.thread == ACCEPTOR {
-            for thread in ACCEPTOR + 1..self.shared.threads() {
-                self.shared.notify(thread, Notice::Shutdown { grace_ms });
-            }
-        }
-        for slot in 0..self.clients.len() as u32 {
-            let Some(client) = self.clients[slot as usize].as_mut() else {
-                continue;
-            };
-            match &mut client.state {
-                ClientState::Http2(connection) => connection.start_shutdown(&self.context),
-                ClientState::Http1(splice) => {
-                    if !splice.start_shutdown() {
-                        self.drop_client(slot);
-                    }
-                    continue;
-                }
-                ClientState::Unknown(_) | ClientState::Lingering { .. } => {
-                    self.drop_client(slot);
-                    continue;
-                }
-            }
-            self.mark_dirty(slot);
         }
     }
 

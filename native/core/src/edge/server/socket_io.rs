@@ -20,8 +20,6 @@ const SMALL_OUTPUT_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of clients with large responses that are written to per loop iteration, which takes about 1 ms. This
 /// keeps large ranges from delaying new requests and small responses.
 const LARGE_WRITES_MAX: usize = 4;
-/// Total size of buffered HTTP/1.1 requests above which request heads are limited to `READ_BYTES`.
-const HTTP_BYTES_MAX: usize = 64 << 20;
 
 impl Server {
     fn client(&mut self, slot: u32) -> &mut Client {
@@ -56,8 +54,8 @@ impl Server {
         };
         client.readable = false;
         if let ClientState::Http1(splice) = &mut client.state {
-            let is_under_pressure =
-                self.http_bytes + self.context.elsewhere.http_bytes >= HTTP_BYTES_MAX;
+            let is_under_pressure = self.http_bytes + self.context.elsewhere.http_bytes
+                >= self.context.limits.http_bytes_max;
             let options = SpliceOptions {
                 head_bytes_max: if is_under_pressure {
                     READ_BYTES
@@ -203,7 +201,7 @@ impl Server {
             connection.common_name.clone_from(&client.common_name);
         }
         connection.protocols = protocols;
-        if self.close_at.is_some() {
+        if self.closing.is_some() {
             connection.start_shutdown(&self.context);
         }
         let mut metadata = Vec::new();
@@ -295,7 +293,7 @@ impl Server {
                 self.awaiting_http_server.push(slot);
                 return self.schedule_retry();
             }
-            Err(_) if self.close_at.is_none() => {
+            Err(_) if self.closing.is_none() => {
                 self.request_http_server();
                 self.awaiting_http_server.push(slot);
                 return self.schedule_retry();
@@ -418,7 +416,7 @@ impl Server {
 
     /// Ends the connection but keeps the socket open, so that the remaining output reaches the client. Closing a socket
     /// while the client is still sending resets it, and the client would lose the data that it has not read.
-    fn linger(&mut self, slot: u32) {
+    pub(super) fn linger(&mut self, slot: u32) {
         let client = self.clients[slot as usize].as_mut().expect(LIVE);
         let ClientState::Http2(connection) = &mut client.state else {
             return;

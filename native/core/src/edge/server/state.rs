@@ -7,6 +7,7 @@ use crate::edge::calls::context::Context;
 use crate::edge::http1::splice::{Side, Splice};
 use crate::edge::http2::connection::{Connection, OutBuffer};
 use crate::edge::inbox::Replies;
+use crate::edge::inbox::Shutdown;
 use crate::edge::shared::Shared;
 use crate::edge::socket::{Listener, Socket};
 use crate::edge::usage::Usage;
@@ -65,6 +66,8 @@ pub struct Client {
     pub dirty: bool,
     /// Whether the socket's send buffer is full.
     pub full: bool,
+    /// Whether a shutdown has waited for a call of this client.
+    pub is_awaited: bool,
 }
 
 impl Client {
@@ -83,8 +86,18 @@ impl Client {
             readable: false,
             dirty: false,
             full: false,
+            is_awaited: false,
         }
     }
+}
+
+/// A shutdown in progress. See `shutdown.rs`.
+pub(super) struct Closing {
+    pub request: Arc<Shutdown>,
+    /// Whether each method's path is in `Shutdown::stream_paths`.
+    pub is_stream: Vec<bool>,
+    pub deadline: u64,
+    pub next_check: u64,
 }
 
 /// The state of one edge thread: listeners, clients and timers.
@@ -152,9 +165,9 @@ pub struct Server {
     pub(super) reserve_used: Vec<usize>,
     /// The first poll token that belongs to a client.
     client_tokens: usize,
-    /// The grace period of a requested shutdown, which only the edge thread itself may start.
-    pub(super) requested_grace_ms: Option<u64>,
-    pub(super) close_at: Option<u64>,
+    /// A requested shutdown, which only the edge thread itself may start.
+    pub(super) requested_shutdown: Option<Arc<Shutdown>>,
+    pub(super) closing: Option<Closing>,
 }
 
 /// The source of a poll event.
@@ -214,8 +227,8 @@ impl Server {
             http_bytes: 0,
             relays: HashMap::new(),
             http2_clients: 0,
-            requested_grace_ms: None,
-            close_at: None,
+            requested_shutdown: None,
+            closing: None,
         }
     }
 

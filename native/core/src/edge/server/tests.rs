@@ -108,7 +108,12 @@ fn going_offline_or_shutting_down_closes_a_connection_that_is_between_threads() 
         let mut client = connect(&mut servers[0]);
         assert_eq!(servers.each_ref().map(Server::live_clients), [0, 0]);
         if is_shutdown {
-            shared.notify(0, Notice::Shutdown { grace_ms: 1000 });
+            let request = crate::edge::Shutdown {
+                grace_ms: 1000,
+                stream_grace_ms: 1000,
+                stream_paths: Vec::new(),
+            };
+            shared.notify(0, Notice::Shutdown(request.into()));
         } else {
             servers[0].go_offline();
         }

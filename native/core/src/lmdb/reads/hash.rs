@@ -1,5 +1,4 @@
-//! Computes the HashKV checksum over the records in the file. The rules are documented in
-//! `src/storage/mvcc/key-hasher.ts`.
+//! Computes one CRC-32C over a selection of the records in the file. The caller decides which records count.
 
 use super::{CorruptRecord, Read, ReadStep, submit, thread_count};
 use crate::lmdb::records::revision_of;
@@ -7,18 +6,19 @@ use crate::lmdb::{Digest, KEY_BYTES, Records, Subtree};
 use crate::queue::mailbox::Mailbox;
 use crate::sync::lock;
 use std::mem;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
-/// The revisions that survive compaction: an open-addressing hash set with the layout of
+/// A set of revisions: an open-addressing hash set with the layout of
 /// `src/storage/mvcc/key-index-revision-set.ts`.
 #[derive(Default)]
-pub struct KeptRevisionSet {
+pub struct RevisionSet {
     /// Main revision of each slot, or 0 if the slot is empty.
     mains: Vec<f64>,
     subs: Vec<u32>,
 }
 
-impl KeptRevisionSet {
+impl RevisionSet {
     /// Appends the next slots of the table.
     pub fn append(&mut self, mains: &[f64], subs: &[u32]) {
         self.mains.extend_from_slice(mains);
@@ -28,7 +28,7 @@ impl KeptRevisionSet {
     fn has(&self, main: u64, sub: u64) -> bool {
         let slots = self.mains.len();
         let mut slot = slot_of(main, sub, slots);
-        while self.mains[slot] != 0.0 {
+        while slots > 0 && self.mains[slot] != 0.0 {
             if self.mains[slot] == main as f64 && u64::from(self.subs[slot]) == sub {
                 return true;
             }
@@ -46,23 +46,26 @@ fn slot_of(main: u64, sub: u64, slots: usize) -> usize {
     (f64::from(hash) / 4_294_967_296.0 * slots as f64) as usize
 }
 
-/// Selects the records to hash.
-pub struct HashRules {
-    /// Records at or below this revision are hashed only if they are in `kept`. Tombstones at exactly this revision are
-    /// skipped.
-    pub compact_revision: i64,
-    /// Records at or above this revision are not hashed.
-    pub end_revision: u64,
-    /// A set with no slots keeps every record.
-    pub kept: KeptRevisionSet,
+/// The records with main revisions in `mains`.
+pub struct RevisionRange {
+    pub mains: Range<u64>,
+    /// Whether tombstones are left out.
+    pub puts_only: bool,
+}
+
+/// The records below the main revision `end` that are in one of the ranges, or are listed.
+pub struct Selection {
+    pub ranges: Vec<RevisionRange>,
+    pub listed: RevisionSet,
+    pub end: u64,
 }
 
 /// A CRC-32C over the keys and values of the selected records. All reader threads work on it, one chunk at a time.
-pub struct HashKvRead {
+pub struct ChecksumRead {
     records: Arc<Records>,
     /// CRC of the data that precedes the records.
     crc: u32,
-    rules: HashRules,
+    selection: Selection,
     progress: Mutex<Progress>,
 }
 
@@ -80,12 +83,12 @@ struct Progress {
     is_reported: bool,
 }
 
-impl HashKvRead {
+impl ChecksumRead {
     /// Starts hashing, continuing from `crc`. On completion, `completions` receives `number` and the final CRC.
     pub fn start(
         records: Arc<Records>,
         crc: u32,
-        rules: HashRules,
+        selection: Selection,
         number: u32,
         completions: &Arc<Mailbox>,
     ) {
@@ -96,7 +99,7 @@ impl HashKvRead {
         let hash = Arc::new(Self {
             records,
             crc,
-            rules,
+            selection,
             progress: Mutex::new(progress),
         });
         for _ in 0..thread_count() {
@@ -115,7 +118,7 @@ impl HashKvRead {
         progress.chunks.push((0, 0));
         progress.in_flight += 1;
         drop(progress);
-        let filter = |key: &[u8]| self.rules.includes(key);
+        let filter = |key: &[u8]| self.selection.includes(key);
         let mut digest = Digest::default();
         let chunk = first.and_then(|chunk| self.records.hash(&chunk, 0, &filter, &mut digest));
         let mut progress = lock(&self.progress);
@@ -132,7 +135,7 @@ impl HashKvRead {
     }
 }
 
-impl Read for Arc<HashKvRead> {
+impl Read for Arc<ChecksumRead> {
     /// The thread that finishes last reports the result. On corruption it reports a placeholder revision.
     fn read(&self) -> Result<ReadStep, CorruptRecord> {
         let did_read = self.read_chunk();
@@ -152,20 +155,16 @@ impl Read for Arc<HashKvRead> {
     }
 }
 
-impl HashRules {
-    /// Returns whether to hash the record with this key.
+impl Selection {
+    /// Returns whether the record with this key is selected.
     fn includes(&self, key: &[u8]) -> bool {
-        let Some((main, sub)) = revision_of(key).filter(|(main, _)| *main < self.end_revision)
-        else {
+        let Some((main, sub)) = revision_of(key).filter(|(main, _)| *main < self.end) else {
             return false;
         };
-        let age = self.compact_revision - main.cast_signed();
-        if age < 0 {
-            return true;
-        }
-        let is_kept = self.kept.mains.is_empty() || self.kept.has(main, sub);
-        let is_tombstone = key.len() > KEY_BYTES;
-        is_kept && !(age == 0 && is_tombstone)
+        let is_put = key.len() == KEY_BYTES;
+        let covers =
+            |range: &RevisionRange| range.mains.contains(&main) && (is_put || !range.puts_only);
+        self.ranges.iter().any(covers) || self.listed.has(main, sub)
     }
 }
 

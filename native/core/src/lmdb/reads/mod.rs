@@ -1,5 +1,5 @@
 //! Runs large reads on a pool of reader threads. The apply thread lists the records to read from a pinned state and
-//! continues with other work. The reader threads read them, verify their checksums and send the response.
+//! continues with other work. The reader threads read them, verify their checksums and frame them.
 //!
 //! The pool has one thread per core, up to `THREADS_MAX`, and starts with the first read. If no thread can be created,
 //! the apply thread does the reading. Reads start in submission order, and a long one yields to the others between
@@ -8,26 +8,24 @@
 //! `submit` takes a read, an ID and a mailbox. On completion the mailbox receives four doubles: the ID, the result, and
 //! the main and sub revision of a corrupt or missing record (both 0 on success).
 //!
-//! Prefetches of single records have their own pool, because they block on the disk and a client is waiting for each.
+//! Prefetches have their own pool, because they block on the disk and a client is waiting for each.
 //! So do batches of short ranges, which must neither wait behind long reads nor run at their priority.
 //! Background reads have one thread, which never runs at normal priority.
 
+mod fetch;
 mod hash;
 mod prefetch;
-mod range_stream;
+mod rank;
 mod record_refs;
-mod response;
 mod short_ranges;
-mod sort;
 mod verify;
 
-pub use hash::{HashKvRead, HashRules, KeptRevisionSet};
+pub use fetch::{Fetch, Parts};
+pub use hash::{ChecksumRead, RevisionRange, RevisionSet, Selection};
 pub use prefetch::major_page_faults;
-pub use range_stream::{FramedBuffer, FramingRead};
+pub use rank::Ranking;
 pub use record_refs::RecordRefs;
-pub use response::{RangeResponse, Slice};
 pub use short_ranges::ShortRanges;
-pub use sort::SortOrder;
 pub use verify::{Summaries, Verification};
 
 use crate::lmdb::Prefetch;
@@ -49,7 +47,7 @@ const NICENESS: i32 = 10;
 const PROMOTION: Duration = Duration::from_secs(30);
 /// Niceness of the thread for background reads. It gets a quarter of the CPU time of a competing thread.
 const BACKGROUND_NICENESS: i32 = 6;
-/// Number of prefetch threads, and so the maximum of concurrent disk reads.
+/// Number of prefetch threads, and so the maximum of concurrent prefetches.
 const PREFETCH_THREADS: usize = 8;
 
 /// The revision of a corrupt or missing record.
@@ -103,8 +101,7 @@ struct ThreadPool {
     promoted_task_available: Condvar,
 }
 
-/// Threads of both priorities share one queue, so that tasks start in order. A `Slice` that overtook an earlier one
-/// could block the thread which that one needs.
+/// Threads of both priorities share one queue, so that tasks start in order.
 struct Queue {
     tasks: VecDeque<Task>,
     /// While this is set, only the promoted threads take tasks. The first task that is added later clears it.

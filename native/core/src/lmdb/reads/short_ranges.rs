@@ -1,6 +1,6 @@
 //! Builds and sends the responses to a batch of short range requests.
 
-use super::record_refs::{RecordRefs, Sink, frame};
+use super::record_refs::{RecordRefs, Sink};
 use super::{CorruptRecord, Read, ReadStep, major_page_faults};
 use crate::edge::{REPLY_HEADER_BYTES, reply_batch, reply_kind, seal_reply};
 use std::slice::Iter;
@@ -23,7 +23,7 @@ impl Read for ShortRanges {
             bytes: Vec::with_capacity(SEND_BYTES + SEND_BYTES / 2),
             start: None,
         };
-        self.refs.write_to(&mut replies, |_| true)?;
+        self.refs.write_to(&mut replies)?;
         Ok(ReadStep::Done((major_page_faults() - faults_before) as f64))
     }
 }
@@ -36,8 +36,8 @@ struct Replies<'c> {
 }
 
 impl Sink for Replies<'_> {
-    fn record(&mut self, record: &[u8]) {
-        frame(&mut self.bytes, record);
+    fn buffer_for(&mut self, _: usize) -> &mut Vec<u8> {
+        &mut self.bytes
     }
 
     fn fields(&mut self, fields: &[u8]) {

@@ -16,6 +16,8 @@ use std::sync::{Arc, Mutex};
 /// One leaf is read for this many bytes of the limit. That is about what the records of a leaf of Kubernetes objects
 /// occupy.
 const BYTES_PER_LEAF: usize = 32 << 10;
+/// At most one leaf is read for this many records of the limit.
+const RECORDS_PER_LEAF: usize = 4;
 const LEAVES_MAX: usize = 256;
 
 /// The result of a `Verification`, and buffers for the next one.
@@ -30,8 +32,7 @@ pub struct Summaries {
     values: Vec<u8>,
 }
 
-/// Verifies the records from the revision `from` on. It may stop before a limit is reached, but returns no records only
-/// at the end of the store.
+/// Verifies the records from the revision `from` on. It stops at a limit or at the end of the store.
 pub struct Verification {
     pub records: Arc<Records>,
     pub from: Revision,
@@ -60,12 +61,37 @@ impl Read for Verification {
     }
 }
 
+/// What remains of a verification.
+struct Remainder {
+    from: Revision,
+    records: usize,
+    bytes: usize,
+}
+
 impl Verification {
     fn run(&self, output: &mut Summaries) -> Result<(), LmdbError> {
+        let mut rest = Remainder {
+            from: self.from,
+            records: self.records_max,
+            bytes: self.bytes_max,
+        };
+        loop {
+            let before = rest.records;
+            self.verify_leaves(&mut rest, output)?;
+            if rest.records == before || rest.records == 0 || rest.bytes == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Verifies the records of the next few leaves, whose disk reads overlap.
+    fn verify_leaves(&self, rest: &mut Remainder, output: &mut Summaries) -> Result<(), LmdbError> {
         let (file, page_bytes) = (self.records.file(), self.records.page_bytes());
         // The first leaf may end before `from`, so at least two are needed.
-        let count = (self.bytes_max / BYTES_PER_LEAF).clamp(2, LEAVES_MAX);
-        let numbers = self.records.leaves_from(self.from, count)?;
+        let count = (rest.bytes / BYTES_PER_LEAF)
+            .min(rest.records / RECORDS_PER_LEAF)
+            .clamp(2, LEAVES_MAX);
+        let numbers = self.records.leaves_from(rest.from, count)?;
         let mut runs = PageRuns::default();
         for &number in &numbers {
             runs.add(self.records.offset_of(number, 1)?, page_bytes);
@@ -73,7 +99,7 @@ impl Verification {
         runs.read(file, &mut output.leaves)?;
         let leaves = output.leaves.chunks_exact(page_bytes).zip(numbers);
         let mut runs = PageRuns::default();
-        let found = self.locate(leaves, &mut runs)?;
+        let found = self.locate(leaves, rest, &mut runs)?;
         runs.read(file, &mut output.values)?;
         for (key, source) in found {
             let stored = match source {
@@ -90,6 +116,9 @@ impl Verification {
                 }
             };
             output.numbers.extend(summarize(key, stored)?);
+            if let Some((main, sub)) = revision_of(key) {
+                rest.from = (main, sub.saturating_add(1));
+            }
         }
         Ok(())
     }
@@ -98,11 +127,11 @@ impl Verification {
     fn locate<'l>(
         &self,
         leaves: impl Iterator<Item = (&'l [u8], u64)>,
+        rest: &mut Remainder,
         runs: &mut PageRuns,
     ) -> Result<Vec<(&'l [u8], Source<'l>)>, LmdbError> {
-        let first = key_of(self.from);
+        let first = key_of(rest.from);
         let mut found: Vec<(&[u8], Source)> = Vec::new();
-        let mut total = 0;
         for (position, (bytes, number)) in leaves.enumerate() {
             let leaf = Page::parse(bytes, number)?;
             if leaf.kind != Kind::Leaf || leaf.node_count() == 0 {
@@ -142,8 +171,9 @@ impl Verification {
                     _ => return corrupt(format!("node {i} of page {number} is invalid")),
                 };
                 found.push((node.key, source));
-                total += bytes;
-                if found.len() >= self.records_max || total >= self.bytes_max {
+                rest.records = rest.records.saturating_sub(1);
+                rest.bytes = rest.bytes.saturating_sub(bytes);
+                if rest.records == 0 || rest.bytes == 0 {
                     return Ok(found);
                 }
             }

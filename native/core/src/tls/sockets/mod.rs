@@ -14,7 +14,7 @@ use crate::peer::{Failure, PeerSocket};
 use crate::sync::lock;
 use crate::tls::{
     AcceptedConnection, HANDSHAKE_TIMEOUT, HandshakeOutcome, HandshakePool, HandshakeProgress,
-    TlsConfig, TlsConfigHandle, TlsSettings, TlsStream, describe_failure,
+    Revocations, TlsConfig, TlsConfigHandle, TlsSettings, TlsStream, describe_failure,
 };
 use mio::event::Event;
 use mio::{Events, Poll, Token, Waker};
@@ -240,8 +240,17 @@ impl TlsSockets {
             shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
             return Err(io::Error::other("too many concurrent connection attempts"));
         }
+        // A peer also sends Raft messages on the connections that it accepts, so the listeners' list applies to dials.
+        let revocations = self
+            .listener_config
+            .as_ref()
+            .map(TlsConfigHandle::revocations);
         let run = move || {
-            done(connect(&destination, &config));
+            done(connect(
+                &destination,
+                &config,
+                &revocations.unwrap_or_default(),
+            ));
             shared.dials_in_flight.fetch_sub(1, Ordering::SeqCst);
         };
         let thread = std::thread::Builder::new().name("tls-dial".into());
@@ -255,7 +264,8 @@ impl TlsSockets {
         std::mem::take(&mut lock(&self.shared.socket_events))
     }
 
-    /// Replaces the configuration for future incoming handshakes. On error, the previous one stays in effect.
+    /// Replaces the configuration for future incoming handshakes, and ends the connections in either direction whose
+    /// certificates it revokes. On error, the previous configuration stays in effect.
     pub fn set_tls(&self, listening: &TlsSettings) -> Result<(), String> {
         if let Some(handle) = &self.listener_config {
             handle.set(TlsConfig::new(listening, &[])?);
@@ -303,7 +313,11 @@ impl Shared {
 }
 
 /// Connects and completes the handshake.
-fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, Failure> {
+fn connect(
+    destination: &Destination,
+    config: &DialConfig,
+    revocations: &Revocations,
+) -> Result<Socket, Failure> {
     let Destination {
         address,
         server_name,
@@ -330,7 +344,7 @@ fn connect(destination: &Destination, config: &DialConfig) -> Result<Socket, Fai
         errno: error.raw_os_error().unwrap_or(0),
         message: format!("dial {target}: {}", connect_error_text(&error)),
     })?;
-    client_handshake(socket, config, name).map_err(tls_failure)
+    client_handshake(socket, config, name, revocations).map_err(tls_failure)
 }
 
 /// Formats an operating system error as Go does: "connect: connection refused".
@@ -352,6 +366,7 @@ fn client_handshake(
     mut socket: Socket,
     config: &DialConfig,
     name: ServerName<'static>,
+    revocations: &Revocations,
 ) -> Result<Socket, String> {
     let to_text = |error: io::Error| error.to_string();
     let mut poll = Poll::new().map_err(to_text)?;
@@ -374,6 +389,7 @@ fn client_handshake(
             _ => {}
         }
     }
+    stream.end_when_revoked(revocations)?;
     let mut socket = Socket::Tls(Box::new(stream));
     // The pump registers the socket with its own poll.
     socket.deregister(poll.registry()).map_err(to_text)?;

@@ -1,6 +1,6 @@
 //! Revocation lists. As in etcd, only their serial numbers count: issuer, signature and dates are not checked.
 
-use super::certificate::{Certificate, malformed};
+use super::certificate::malformed;
 use super::der::{self, Der, INTEGER, SEQUENCE};
 use super::pem;
 use std::collections::HashSet;
@@ -36,16 +36,12 @@ impl RevokedSerials {
         ))
     }
 
-    /// Checks every presented certificate, whichever CA issued it.
-    pub fn check(&self, presented: &[Certificate]) -> Result<(), String> {
-        let Some(revoked) = presented.iter().find(|one| self.0.contains(&one.serial)) else {
+    /// Checks the serial numbers of all presented certificates, whichever CA issued them.
+    pub fn check<'a>(&self, serials: impl IntoIterator<Item = &'a Vec<u8>>) -> Result<(), String> {
+        let Some(revoked) = serials.into_iter().find(|serial| self.0.contains(*serial)) else {
             return Ok(());
         };
-        let serial: String = revoked
-            .serial
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let serial: String = revoked.iter().map(|byte| format!("{byte:02x}")).collect();
         Err(format!("transport: certificate serial {serial} revoked"))
     }
 }

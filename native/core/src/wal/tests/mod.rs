@@ -3,6 +3,7 @@
 mod corruption;
 mod crash;
 mod log;
+mod lookup;
 pub(super) mod mem_disk;
 pub(super) mod model;
 mod new_segment;

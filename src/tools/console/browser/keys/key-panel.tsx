@@ -123,7 +123,9 @@ export function KeyPanel({ name, parameters }: { name: string; parameters: Param
           }
         </Loader>
       )}
-      {dialog?.kind === "edit" && <EditDialog name={name} reveal={isRevealed} onClose={close} />}
+      {dialog?.kind === "edit" && (
+        <EditDialog name={name} shown={dialog.revision} reveal={isRevealed} onClose={close} />
+      )}
       {dialog?.kind === "delete" && (
         <DeleteDialog name={name} expected={dialog.revision} reveal={isRevealed} onClose={close} />
       )}

@@ -1,6 +1,7 @@
 /** The key browser: the tree or search results on one side, and the selected key or prefix on the other. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Parameters } from "../route.js";
+import { useShared } from "../state.js";
 import { Icon } from "../ui/icon.js";
 import { KeyPanel } from "./key-panel.js";
 import { PrefixPanel } from "./prefix-panel.js";
@@ -9,6 +10,7 @@ import { Tree } from "./tree.js";
 
 export function KeysPage({ parameters }: { parameters: Parameters }) {
   const { key, prefix = "", focus } = parameters;
+  const { generation } = useShared();
   const [text, setText] = useState("");
   const field = useRef<HTMLInputElement>(null);
   useEffect(() => {
@@ -40,7 +42,7 @@ export function KeysPage({ parameters }: { parameters: Parameters }) {
         {text === "" ? (
           <Tree selected={{ name: key ?? prefix, isGroup: key === undefined }} />
         ) : (
-          <SearchResults key={text} text={text} selected={key} />
+          <SearchResults key={`${generation} ${text}`} text={text} selected={key} />
         )}
       </section>
       <div class="panel">

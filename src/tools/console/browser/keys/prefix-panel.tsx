@@ -1,6 +1,6 @@
 /** A prefix: what takes up its space, its live changes, and the actions on it. */
 import { useState } from "preact/hooks";
-import type { Sizes, Totals } from "../../protocol.js";
+import type { Child, Sizes, Totals } from "../../protocol.js";
 import { nameText, numberText, percentText, sizeText } from "../format.js";
 import { linkTo, linkToChild } from "../route.js";
 import { useCall, useShared } from "../state.js";
@@ -58,7 +58,7 @@ function SizesTab({ prefix }: { prefix: string }) {
 }
 
 function Breakdown({ prefix, sizes }: { prefix: string; sizes: Sizes }) {
-  const { total, children, rest, hasHistory, caveats } = sizes;
+  const { total, children, rest, largestKeys, remainder, hasHistory, caveats } = sizes;
   const notice = caveats.length > 0 && <Notice tone="plain">{caveats.join(" ")}</Notice>;
   if (weightOf(total) === 0 && total.keys === 0)
     return (
@@ -83,13 +83,24 @@ function Breakdown({ prefix, sizes }: { prefix: string; sizes: Sizes }) {
       </td>
     </>
   );
+  const columns = ["#Keys", "#Size", ...(hasHistory ? ["#Old revisions"] : []), "Share"];
+  const row = (child: Child) => (
+    <tr>
+      <td class="fill">
+        <a href={linkToChild(child)}>
+          <Icon name={child.isGroup ? "group" : "key"} /> {nameText(child.name, prefix)}
+        </a>
+      </td>
+      {cells(child, child.isEstimate)}
+    </tr>
+  );
   return (
     <>
       <Facts
         of={{
           Keys: numberText(total.keys),
           Size: sizeText(total.bytes),
-          "Old revisions": hasHistory ? `${total.oldBytes > 0 ? "≈" : ""}${sizeText(total.oldBytes)}` : undefined,
+          "Old revisions": hasHistory ? sizeText(total.oldBytes) : undefined,
         }}
       />
       {notice}
@@ -100,20 +111,8 @@ function Breakdown({ prefix, sizes }: { prefix: string; sizes: Sizes }) {
       )}
       {weightOf(rest) < restShareMax * weightOf(total) && <Treemap sizes={sizes} />}
       <div class="card">
-        <Table
-          label="Largest children"
-          columns={["Name", "#Keys", "#Size", ...(hasHistory ? ["#Old revisions"] : []), "Share"]}
-        >
-          {children.map((child) => (
-            <tr>
-              <td class="fill">
-                <a href={linkToChild(child)}>
-                  <Icon name={child.isGroup ? "group" : "key"} /> {nameText(child.name, prefix)}
-                </a>
-              </td>
-              {cells(child, child.isEstimate)}
-            </tr>
-          ))}
+        <Table label="Largest children" columns={["Name", ...columns]}>
+          {children.map(row)}
           {(rest.keys > 0 || weightOf(rest) > 0) && (
             <tr>
               <td class="fill muted">All others</td>
@@ -122,6 +121,14 @@ function Breakdown({ prefix, sizes }: { prefix: string; sizes: Sizes }) {
           )}
         </Table>
       </div>
+      {largestKeys.length > 0 && (
+        <div class="card">
+          <Table label="Largest keys" columns={["Largest keys", ...columns]}>
+            {largestKeys.map(row)}
+          </Table>
+        </div>
+      )}
+      <p class="muted">{remainder}</p>
     </>
   );
 }

@@ -1,7 +1,7 @@
 /** Reverts a prefix to a revision. It previews first, and overwrites nothing that was written after the preview. */
 import { useState } from "preact/hooks";
 import type { ResponseOf } from "../../protocol.js";
-import { call } from "../api.js";
+import { call, isOutcomeUnknown, write } from "../api.js";
 import { counted, keyText, numberText } from "../format.js";
 import { useAction, useShared } from "../state.js";
 import { Dialog } from "../ui/dialog.js";
@@ -25,6 +25,7 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
   const [previewed, setPreviewed] = useState<{ input: object; result: Result }>();
   const [applied, setApplied] = useState<Result>();
   const [confirmed, setConfirmed] = useState<Result>();
+  const [lostAt, setLostAt] = useState<number>();
   const request = { ...input, prefix, revision: Number(input.revision) };
   const preview = previewed?.input === input ? previewed.result : undefined;
   const isConfirmed = confirmed === preview;
@@ -48,14 +49,17 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
   const load = async (): Promise<void> => setPreviewed({ input, result: await call("revertPrefix", request) });
   const apply = async (): Promise<void> => {
     try {
-      setApplied(await call("revertPrefix", { ...request, previewedAt: preview!.revision, isConfirmed }));
-    } finally {
+      setApplied(await write("revertPrefix", { ...request, previewedAt: preview!.revision, isConfirmed }));
+    } catch (error) {
       setPreviewed(undefined);
+      if (!isOutcomeUnknown(error)) throw error;
+      setLostAt(preview!.revision);
+      await load();
     }
   };
   const confirm =
     preview === undefined
-      ? { label: "Preview", action, body: load }
+      ? { label: "Preview", action, isRead: true, body: load }
       : {
           label: `Revert ${counted(writesOf(preview), "key")}`,
           action,
@@ -93,6 +97,11 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
         />
         Include keys with leases, such as locks
       </label>
+      {lostAt !== undefined && (
+        <Notice tone="bad" title="The response was lost, so the revert may have been applied in whole or in part.">
+          The preview shows what remains to be done. To undo the revert, revert to revision <strong>{lostAt}</strong>.
+        </Notice>
+      )}
       {preview && (
         <>
           <Facts

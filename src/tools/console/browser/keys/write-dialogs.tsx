@@ -1,16 +1,22 @@
 /** The dialogs that create, edit, revert and delete one key. After a conflict, each shows it and asks again. */
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { Source, WriteResult } from "../../protocol.js";
-import { call, CallError } from "../api.js";
+import type { RequestOf, ResponseOf, Source, WriteResult } from "../../protocol.js";
+import { call, isOutcomeUnknown, write } from "../api.js";
 import { keyText, numberText } from "../format.js";
 import { linkTo, navigate } from "../route.js";
 import { useAction, useCall, useShared } from "../state.js";
 import { DiffView } from "../ui/code.js";
 import { Dialog } from "../ui/dialog.js";
 import { ErrorNotice, Loader, Loading, Notice } from "../ui/parts.js";
+import { LostResponse } from "./lost-response.js";
 
 const outcomes = { Create: "Created", Save: "Saved", Revert: "Reverted", Delete: "Deleted" };
+
+/** A call that writes one key, without the fields `key` and `expected`. */
+type KeyWrite = {
+  [Name in "put" | "revert" | "delete"]: { call: Name; fields: Omit<RequestOf<Name>, "key" | "expected"> };
+}["put" | "revert" | "delete"];
 
 interface KeyProps {
   name: string;
@@ -23,7 +29,9 @@ interface WriteProps extends KeyProps {
   verb: keyof typeof outcomes;
   /** The modification revision that the user saw, or 0 for an absent key. Undefined while it is loading. */
   expected: number | undefined;
-  write: (expected: number) => Promise<WriteResult>;
+  change: KeyWrite;
+  /** The key's lease when the user saw it. */
+  lease?: string | null | undefined;
   /** Returns the address to show after the write. */
   linkAfter?: (revision: number) => string;
   hasDraft?: boolean;
@@ -39,42 +47,52 @@ function Difference({ name, from, to, reveal }: { name: string; from: number; to
   );
 }
 
-/** Without a response from the console, the page cannot know whether the write reached the cluster. */
-function rethrowWriteError(error: unknown): never {
-  if (error instanceof CallError) throw error;
-  throw new CallError("outcome-unknown", "The console did not respond. Check that etcdctl console is still running.");
+function LeaseChange({ before, after }: { before: string; after: string | null }) {
+  return (
+    <Notice tone="warn" title={`The key no longer has its lease ${before}.`}>
+      {after === null ? "If you save, the key never expires." : `If you save, the key keeps the lease ${after}.`}
+    </Notice>
+  );
 }
 
-function WriteDialog({
-  title,
-  verb,
-  name,
-  reveal,
-  expected,
-  write,
-  linkAfter,
-  hasDraft = false,
-  onClose,
-  children,
-}: WriteProps) {
+function WriteDialog(props: WriteProps) {
+  const { title, verb, name, reveal, expected, change, lease, linkAfter, hasDraft = false, onClose, children } = props;
   const { refresh } = useShared();
   const action = useAction();
-  const [found, setFound] = useState<{ name: string; revision: number }>();
+  const [found, setFound] = useState<WriteResult & { name: string }>();
+  const [lost, setLost] = useState<RequestOf<"outcome">>();
   const conflict = found?.name === name ? found.revision : undefined;
-  const submit = async (): Promise<void> => {
-    const { ok, revision } = await write(conflict ?? expected!).catch(rethrowWriteError);
-    if (!ok) return setFound({ name, revision });
+  /** `revision` is 0 for a delete whose revision is unknown. */
+  const finish = ({ key, expected: replaced }: RequestOf<"outcome">, revision: number, note = ""): void => {
+    const done =
+      verb === "Create" && replaced > 0 ? "Overwrote" : verb === "Save" && replaced === 0 ? "Created" : outcomes[verb];
     onClose();
-    navigate(linkAfter?.(revision) ?? linkTo("keys", { key: name }));
-    refresh(`${outcomes[verb]} the key at revision ${numberText(revision)}.`);
+    navigate(linkAfter?.(revision || replaced + 1) ?? linkTo("keys", { key }));
+    refresh(`${done} the key${revision === 0 ? "" : ` at revision ${numberText(revision)}`}${note}.`);
   };
-  const isDanger = verb === "Delete" || conflict !== undefined;
+  const submit = async (): Promise<void> => {
+    const request = { ...change.fields, key: name, expected: conflict ?? expected! };
+    try {
+      const result = await write(change.call, request);
+      if (result.ok) return finish(request, result.revision, lease && result.lease === null ? ", without a lease" : "");
+      // The conflict may be with the user's own earlier attempt.
+      const earlier = lost && (await call("outcome", lost));
+      if (earlier?.state === "applied") return finish(lost!, earlier.revision, ", with the earlier attempt");
+      setLost(undefined);
+      setFound({ ...result, name });
+    } catch (error) {
+      if (!isOutcomeUnknown(error)) throw error;
+      setLost(request);
+    }
+  };
+  const anyway = verb === "Create" && conflict !== 0 ? "Overwrite" : `${verb} anyway`;
   const confirm = {
-    label: conflict === undefined ? verb : `${verb} anyway`,
+    label: conflict === undefined ? verb : anyway,
     action,
-    isDanger,
+    isDanger: verb === "Delete" || conflict !== undefined,
     body: expected === undefined ? undefined : submit,
   };
+  const showsConflict = conflict !== undefined && lost === undefined;
   return (
     <Dialog
       title={title}
@@ -84,18 +102,18 @@ function WriteDialog({
       isWide={verb !== "Delete" || conflict !== undefined}
     >
       {children}
-      {conflict !== undefined && (
+      {showsConflict && (
         <Notice tone="bad" title="Conflict: nothing was changed.">
           {conflict === 0
-            ? "The key has been deleted by another client."
+            ? "The key has been deleted by another client, or has expired."
             : expected === 0
               ? "The key already exists, with this value:"
               : `Another client wrote the key at revision ${numberText(conflict)}:`}
         </Notice>
       )}
-      {conflict !== undefined && conflict > 0 && (
-        <Difference name={name} from={expected!} to={conflict} reveal={reveal} />
-      )}
+      {showsConflict && conflict > 0 && <Difference name={name} from={expected!} to={conflict} reveal={reveal} />}
+      {showsConflict && lease && found!.lease !== lease && <LeaseChange before={lease} after={found!.lease} />}
+      {lost && !action.isBusy && <LostResponse write={lost} onApplied={({ revision }) => finish(lost, revision)} />}
     </Dialog>
   );
 }
@@ -140,7 +158,10 @@ function Editor({ source, onChange }: { source: Source; onChange: (source: Sourc
 }
 
 export function CreateDialog({ name: prefix, onClose }: Omit<KeyProps, "reveal">) {
-  const [name, setName] = useState(prefix);
+  // A text field drops line breaks, so it holds only what follows the last one.
+  const fixed = /^.*[\r\n]/s.exec(prefix)?.[0] ?? "";
+  const [rest, setRest] = useState(prefix.slice(fixed.length));
+  const name = fixed + rest;
   const [source, setSource] = useState<Source>({ encoding: "text", content: "" });
   return (
     <WriteDialog
@@ -150,18 +171,25 @@ export function CreateDialog({ name: prefix, onClose }: Omit<KeyProps, "reveal">
       reveal={false}
       expected={0}
       hasDraft={name !== prefix || source.content !== ""}
-      write={(expected) => call("put", { key: name, expected, ...source })}
+      change={{ call: "put", fields: source }}
       onClose={onClose}
     >
       <label>
-        Key
+        <span>
+          Key
+          {fixed !== "" && (
+            <>
+              , after <code>{keyText(fixed)}</code>
+            </>
+          )}
+        </span>
         <input
           class="mono"
-          required
+          required={fixed === ""}
           autofocus
           spellcheck={false}
-          value={name}
-          onInput={(event) => setName(event.currentTarget.value)}
+          value={rest}
+          onInput={(event) => setRest(event.currentTarget.value)}
         />
       </label>
       <Editor source={source} onChange={setSource} />
@@ -176,15 +204,15 @@ export function CreateDialog({ name: prefix, onClose }: Omit<KeyProps, "reveal">
   );
 }
 
-export function EditDialog({ name, reveal, onClose }: KeyProps) {
+/** `shown` is the modification revision of the value on the page. */
+export function EditDialog({ name, shown, reveal, onClose }: KeyProps & { shown: number }) {
   // Loaded once, so that a refresh replaces neither the draft nor the revision that it is based on.
   const loading = useAction();
-  const [original, setOriginal] = useState<Source & { modRevision: number }>();
+  const [original, setOriginal] = useState<ResponseOf<"source">>();
   const [edited, setEdited] = useState<Source>();
   const draft = edited ?? original;
   useEffect(() => loading.run(async () => setOriginal(await call("source", { key: name, reveal }))), []);
-  const write = (expected: number): Promise<WriteResult> =>
-    call("put", { key: name, expected, encoding: draft!.encoding, content: draft!.content });
+  const { encoding = "text", content = "" } = draft ?? {};
   return (
     <WriteDialog
       title="Edit value"
@@ -193,12 +221,21 @@ export function EditDialog({ name, reveal, onClose }: KeyProps) {
       reveal={reveal}
       expected={original?.modRevision}
       hasDraft={draft?.content !== original?.content}
-      write={write}
+      change={{ call: "put", fields: { encoding, content, lease: original?.lease ?? undefined } }}
+      lease={original?.lease}
       onClose={onClose}
     >
       <p class="mono muted">{keyText(name)}</p>
       <ErrorNotice error={loading.error} />
       {loading.isBusy && <Loading />}
+      {original && original.modRevision !== shown && (
+        <>
+          <Notice tone="warn" title="The value has changed since the page showed it.">
+            You are editing the newer one, of revision {numberText(original.modRevision)}:
+          </Notice>
+          <Difference name={name} from={shown} to={original.modRevision} reveal={reveal} />
+        </>
+      )}
       {draft?.content.startsWith("6b 38 73") && draft.encoding === "hex" && (
         <Notice tone="warn">
           Kubernetes wrote this value, and cannot read it if an edit makes it invalid. Prefer <code>kubectl edit</code>.
@@ -218,7 +255,7 @@ export function DeleteDialog({ expected, ...props }: KeyProps & { expected: numb
       title="Delete key"
       verb="Delete"
       expected={expected}
-      write={(at) => call("delete", { key, expected: at })}
+      change={{ call: "delete", fields: {} }}
       linkAfter={linkAfter}
     >
       <p class="mono">{keyText(key)}</p>
@@ -245,7 +282,7 @@ export function RevertDialog({ modRevision, readableAt, ...props }: RevertProps)
       title="Revert value"
       verb="Revert"
       expected={expected}
-      write={(at) => call("revert", { key, expected: at, revision: readableAt })}
+      change={{ call: "revert", fields: { revision: readableAt } }}
     >
       <p>
         This writes the value of revision {numberText(modRevision)} as a new version.{" "}

@@ -1,5 +1,5 @@
 /** Confirms a compaction. The revision is fixed when the dialog opens. */
-import { call } from "../api.js";
+import { write } from "../api.js";
 import { numberText } from "../format.js";
 import { useAction, useCall, useShared } from "../state.js";
 import { Dialog } from "../ui/dialog.js";
@@ -10,7 +10,7 @@ export function CompactDialog({ onClose }: { onClose: () => void }) {
   const action = useAction();
   const current = useCall("revision", {});
   const compact = async (revision: number): Promise<void> => {
-    await call("compact", { revision });
+    await write("compact", { revision });
     onClose();
     refresh(`Compacted the history before revision ${numberText(revision)}.`);
   };

@@ -33,6 +33,13 @@ function highlight(line: string, view: View): ComponentChildren {
 /** Escapes what would be invisible, except tabs and the CR of a line break. */
 const visible = (line: string): string => line.replace(/\r$/, "").split("\t").map(keyText).join("\t");
 
+/** Like `visible`, but also marks tabs, a CR, trailing spaces and unusual spaces, in which two lines may differ. */
+function withWhitespace(line: string): string {
+  const marked = line.replace(/ +(?=\r?$)/, (spaces) => "·".repeat(spaces.length)).replace(/\r$/, "␍");
+  const escaped = marked.replace(/(?! )\p{Zs}/gu, (space) => `\\u{${space.codePointAt(0)!.toString(16)}}`);
+  return visible(escaped).replaceAll("\t", "→\t");
+}
+
 export function Code({ content, view, firstLine }: { content: string; view: View; firstLine: number }) {
   return (
     <pre
@@ -62,7 +69,7 @@ export function DiffView({ diff: { lines, note } }: { diff: Diff }) {
         <pre class="code diff" role="group" aria-label="Difference" tabIndex={0}>
           {lines.map((line) => (
             <span class={`line ${lineKinds[line[0]!] ?? ""}`}>
-              {line[0]} {visible(line.slice(1))}
+              {line[0]} {(/^[+-]/.test(line) ? withWhitespace : visible)(line.slice(1))}
             </span>
           ))}
         </pre>
