@@ -3,7 +3,7 @@
  * that `hashed-records.ts` selects.
  */
 import { RevisionStatus, type HashResult, type HistoryOptions, type Revisions } from "./contract.js";
-import type { KeyIndex } from "./key-index.js";
+import type { KeyIndex, RevisionSet } from "./key-index.js";
 import { hashedRanges, hashPrefix } from "./hashed-records.js";
 
 /** Index keys visited per time slice, which takes a few milliseconds. */
@@ -39,16 +39,21 @@ async function tryHash(
   if (revision > 0 && revision < compactRevision) return { status: RevisionStatus.Compacted, ...failed };
   if (revision > currentRevision) return { status: RevisionStatus.Future, ...failed };
   const upTo = revision === 0 ? currentRevision : revision;
-  // If the store was never compacted, no record is filtered out, so skip collecting the revisions that survive
-  // compaction.
-  // An index that was loaded from a checkpoint may still hold what the last compaction has dropped.
-  const scan = compactRevision > 0 ? index.keep(upTo, upTo === compactRevision) : undefined;
-  while (scan?.step(keysPerSlice) === true) {
-    await options.yield();
-    if (isStale()) return undefined;
+  // If `upTo` keeps nothing, etcd hashes all older records that it still has, so its result changes while a compaction
+  // runs. Listing those that the compaction leaves gives the final result at any time.
+  let listed: RevisionSet | undefined;
+  for (const at of compactRevision > 0 && upTo >= compactRevision ? [upTo, compactRevision] : []) {
+    // An index that was loaded from a checkpoint may still hold what the last compaction has dropped.
+    const scan = index.keep(at, at === compactRevision);
+    while (scan.step(keysPerSlice)) {
+      await options.yield();
+      if (isStale()) return undefined;
+    }
+    if (scan.available.size === 0) continue;
+    listed = scan.available;
+    break;
   }
-  const listed = scan !== undefined && scan.available.size > 0 ? scan.available : undefined;
-  const ranges = hashedRanges({ revision: upTo, compactRevision, keepsAny: listed !== undefined });
+  const ranges = hashedRanges({ revision: upTo, compactRevision, keepsAny: true });
   const selection = { ranges, listed, end: upTo + 1 };
   const crc = options.crc32c(0, hashPrefix);
   const hash = await options.backend.checksumRecords({ selection, crc, yield: options.yield, isStale });

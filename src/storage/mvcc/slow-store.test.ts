@@ -128,8 +128,12 @@ export class SlowStore {
     return keep;
   }
 
+  /** Returns etcd's hash once the compaction at `compactRevision` has finished. */
   hash(revision: number, compactRevision: number): number {
-    return this.#hash(this.#keep(revision), revision, compactRevision);
+    const compacted = new SlowStore();
+    compacted.records.push(...this.records);
+    compacted.compact(compactRevision, compactRevision);
+    return compacted.#hash(compacted.#keep(revision), revision, compactRevision);
   }
 
   /** Compacts at `revision` and returns the compaction's hash. `previous` is the previous compaction revision. */

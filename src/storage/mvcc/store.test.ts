@@ -288,7 +288,7 @@ test("revisions of an empty store, and after finished and interrupted compaction
 });
 
 for (const kind of ["memory", "LMDB"]) {
-  test(`hashes with a compaction scheduled at any revision, also without live keys: ${kind} (seed ${seed})`, async (t) => {
+  test(`a hash does not depend on whether a compaction has run, also without live keys: ${kind} (seed ${seed})`, async (t) => {
     const dbPath = join(temporaryDirOf(t), "db");
     const options = { ...lmdbBackendDefaults, dbPath, onFatal: (error: Error) => assert.fail(error) };
     const backend = kind === "memory" ? new MemoryBackend() : LmdbBackend.open(options);
