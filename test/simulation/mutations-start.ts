@@ -48,6 +48,15 @@ export const startMutations: readonly Mutation[] = [
     firstSeed: 15,
   },
   {
+    name: "start: the host with the lower URL never waits for a rival",
+    rule: oneCluster,
+    edits: [
+      edit(decision, "members.length > 0 || urlsOf(peer)", "urlsOf(peer)"),
+      edit(decision, "electionTimeout : isInGrace(facts)", "electionTimeout : false"),
+    ],
+    firstSeed: 991252248,
+  },
+  {
     name: "start: any peer's word removes a member that has a leader",
     rule: "a member is removed only on request",
     edits: [edit("server/member/peer-service", "!isLed || id === core.leader", "true")],

@@ -79,6 +79,21 @@ test("a member with data waits for no peer that it lists, and only briefly for t
   assert.deepEqual([after(0, configured), after(0, [self]), after(300, [self])], ["resume", "wait: ", "resume"]);
 });
 
+test("of two hosts that have run alone and start at once, each waits until it can know whether the other serves", () => {
+  const decide = (url: string, members: readonly Member[], hasQuorum = false): string[] => {
+    const peer = { ...b, peerURLs: [url] };
+    const rival = view(peer, { clusterId: 5n, members, hasQuorum });
+    const facts = { ...factsOf(data("intact", [self]), {}, view(self, { members: [] })), configured: [self, peer, c] };
+    const configuredId = planFoundingMember(facts.configured, self).clusterId;
+    const responses = new Map([...facts.responses, [url, { ...rival, configuredId }]]);
+    return [0, 300, 1000].map((elapsedMs) => decideStart({ ...facts, responses, elapsedMs }).kind);
+  };
+  assert.deepEqual(decide("http://a:1", []), ["wait", "wait", "resume"], "the lower URL goes first");
+  assert.deepEqual(decide("http://z:1", []), ["wait", "resume", "resume"], "the other may have missed this process");
+  assert.deepEqual(decide("http://z:1", [b]), ["wait", "wait", "resume"], "the other is electing its leader");
+  assert.deepEqual(decide("http://z:1", [b], true), ["refuse", "refuse", "refuse"]);
+});
+
 test("a host that has been added again, but is still configured as a founder, is told to join", () => {
   const added = view(b, { members: [{ ...self, id: 7n, name: "" }, b, c], usedIds: [self.id] });
   assert.match(

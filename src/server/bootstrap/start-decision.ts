@@ -66,11 +66,8 @@ export function decideStart(facts: StartFacts): Verdict {
   if (objection !== null) return keep(objection);
   if (directory.kind !== "intact" && phase !== "led") return withNewData(facts, directory);
   if (phase !== "starting") return resume;
-  // Of two hosts that start at once with different clusters, one goes first. The other then finds it serving.
-  const goesFirst = ({ peer, clusterId, configuredId }: PeerView): boolean =>
-    configuredId === configuredIdOf(facts) && clusterId !== configuredId && urlsOf(peer) < urlsOf(facts.self);
   const strangers = strangersOf(facts, directory).map((peer) => facts.responses.get(urlsOf(peer)));
-  if (facts.elapsedMs < config.electionTimeout && strangers.some((view) => view && goesFirst(view))) return outstanding;
+  if (strangers.some((view) => view && yieldsTo(facts, view))) return outstanding;
   // The cluster may need this member for its quorum. A peer that objects later stops it.
   const isPatient = isInGrace(facts) || (config.checkMembership && strangers.length > 0);
   return isPatient && !hasHeardAll(facts) ? outstanding : resume;
@@ -92,6 +89,17 @@ export function mayListenTo(facts: StartFacts, id: bigint): boolean {
 
 const isInGrace = ({ config, elapsedMs }: StartFacts): boolean =>
   elapsedMs < graceHeartbeats * config.heartbeatInterval;
+
+/**
+ * Returns whether to wait for a peer that is about to serve another cluster, in order to find it serving. A peer that
+ * runs Raft goes first, and otherwise the lower URL does. That one waits briefly too, because the peer may have asked
+ * before this process listened.
+ */
+function yieldsTo(facts: StartFacts, { peer, members, clusterId, configuredId, hasQuorum }: PeerView): boolean {
+  if (configuredId !== configuredIdOf(facts) || clusterId === configuredId || hasQuorum === true) return false;
+  const goesFirst = members.length > 0 || urlsOf(peer) < urlsOf(facts.self);
+  return goesFirst ? facts.elapsedMs < facts.config.electionTimeout : isInGrace(facts);
+}
 
 /** Returns whether every peer has responded or has timed out, including in its attempt to reach a quorum. */
 const hasHeardAll = (facts: StartFacts): boolean =>
