@@ -242,7 +242,7 @@ for (const valueBytes of [100 << 10, 1 << 20]) {
     };
     await Promise.all(Array.from({ length: 32 }, (_, name) => fillUp(name)));
     t.diagnostic(`${(stored / 2 ** 20).toFixed(0)} MiB were stored`);
-    assert.ok(stored > (megabytes << 20) / 4, `only ${stored} bytes were stored`);
+    assert.ok(stored > (megabytes << 20) / 2, `only ${stored} bytes were stored`);
     assert.ok(await has(member.port, lastKey));
     const client = new GrpcClient(member.port);
     const range = { key: base64("fill"), range_end: base64("film") };

@@ -117,6 +117,15 @@ export class DiskSpace {
     return Math.min(freeBytes, walFreeBytes) < this.#options.wal.segmentBytes + this.#shares.floorBytes;
   }
 
+  /**
+   * Whether the entries in flight could take more than half of the remaining space. Their size is an upper estimate, so
+   * further writes could make the disk low although it has room for them.
+   */
+  get isCongested(): boolean {
+    const bytes = this.#unflushedAtPoll + this.#appendedSincePoll + this.#admitted + this.#admittedBeforePoll;
+    return !this.#isLow && bytes > this.#shares.floorBytes && !this.#fits(bytes, Margin.Client);
+  }
+
   /** Free space on the database's volume at the last poll. */
   get freeBytes(): number {
     return this.#usage.freeBytes;

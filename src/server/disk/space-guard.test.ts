@@ -1,6 +1,7 @@
 /** Tests the quota's NOSPACE alarm: what raises it, for which member, how often, and what each request costs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { emptyProgress, type ActiveAlarm } from "../../apply/index.js";
 import {
   encodeLeaseGrantRequest,
@@ -202,6 +203,33 @@ test("a low disk raises the alarm only while no quorum has space, and holds writ
   assert.deepEqual([stateAfter(false), guard.admits(raftMessage("proposal"))], ["held", false]);
   harness.nowMs += 3500;
   assert.deepEqual([stateAfter(false), harness.unblocked], ["rejected", 2], "a leader that cannot hand over");
+});
+
+test("a burst waits for the database instead of making a disk low that has room for it", async () => {
+  const harness = new Harness("0", 0);
+  const { guard, disk, raft } = harness;
+  const data = put(1 << 20);
+  /** Appends puts until one must wait, and returns their number. */
+  const burst = (): number => {
+    for (let count = 0; ; count++) {
+      assert.equal(harness.exceeds(RequestField.Put, data), false, `put ${count}`);
+      if (guard.holdsWrites) return count;
+      disk.space.appended(EntryBatch.single({ term: 1, index: ++raft.lastIndex, type: EntryType.Normal, data }));
+    }
+  };
+  await disk.leave(100 << 20);
+  assert.ok(burst() > 16);
+  assert.ok(guard.admits(raftMessage("proposal")), "a forwarded proposal cannot wait");
+  disk.flushedIndex = raft.commitIndex = raft.lastIndex;
+  guard.tick();
+  await setImmediate();
+  await disk.space.poll();
+  guard.tick();
+  assert.deepEqual([guard.holdsWrites, harness.unblocked, disk.space.isLow], [false, 1, false]);
+  burst();
+  harness.nowMs += 3500;
+  guard.tick();
+  assert.deepEqual([guard.holdsWrites, harness.unblocked], [false, 2], "a database that is not flushed in time");
 });
 
 test("a member without space for the leader's entries clears an alarm that it has not seen applied", async () => {

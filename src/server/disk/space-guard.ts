@@ -72,6 +72,8 @@ export class SpaceGuard {
   /** The value of `#needsAlarm` that was last acted on. */
   #neededAlarm = false;
   #blindClears = 0;
+  /** Whether a write has found the disk congested, and it has been so ever since. */
+  #isCongested = false;
   /** Since when writes have been held, or null if they are not. */
   #holdingSinceMs: number | null = null;
   /** Calls that will be rejected as soon as the alarm is active, in order of deadline. */
@@ -90,7 +92,10 @@ export class SpaceGuard {
     this.#alarms = alarms;
     this.#quota = new Quota(dependencies.config.quotaBackendBytes, () => dependencies.apply.progress.dbSize);
     this.#disk = dependencies.disk;
-    this.#disk?.onPoll(() => this.#updateDiskAlarm());
+    this.#disk?.onPoll(() => {
+      this.#isCongested &&= this.#disk!.isCongested;
+      this.#updateDiskAlarm();
+    });
   }
 
   /** The cluster's active alarms. */
@@ -112,11 +117,11 @@ export class SpaceGuard {
   }
 
   /**
-   * If true, requests that add data must wait until `unblocked` is called. They would use up the space that the alarm
-   * and the deletes may need. After half of the request timeout, they are rejected instead.
+   * If true, requests that add data must wait until `unblocked` is called. Either the disk is congested, or they would
+   * use up the space that the alarm and the deletes may need. They wait for at most half of the request timeout.
    */
   get holdsWrites(): boolean {
-    if (!this.#isUndecided) return false;
+    if (!this.#isCongested && !this.#isUndecided) return false;
     const now = this.#dependencies.nowMs();
     return now - (this.#holdingSinceMs ??= now) < this.#timeoutMs / 2;
   }
@@ -134,7 +139,9 @@ export class SpaceGuard {
     if (this.#disk === undefined) return true;
     // The last of the space is kept from puts, unless the alarm rejects them when they are applied.
     const isRecovering = this.#neededAlarm && (this.hasNoSpaceAlarm || !entries.some(mayAddData));
-    if (kind === "proposal") return !this.holdsWrites && this.#disk.admitEntries(entries, isRecovering);
+    // A proposal cannot wait, so congestion does not stop it.
+    if (kind === "proposal" && this.#isUndecided && this.holdsWrites) return false;
+    if (kind === "proposal") return this.#disk.admitEntries(entries, isRecovering);
     if (this.#disk.admitEntries(entries, isRecovering)) return true;
     const { raft, symptoms, nowMs } = this.#dependencies;
     // These entries may include an alarm that the previous run proposed.
@@ -178,8 +185,9 @@ export class SpaceGuard {
     this.#updateFallingBehind();
     if (this.#needsAlarm !== this.#neededAlarm) this.#updateDiskAlarm();
     if (this.#pendingRejections.length > 0) this.#rejectDueCalls(this.#dependencies.nowMs());
+    if (this.#isCongested) this.#disk!.settle(this.#dependencies.raft.commitIndex);
     if (this.#holdingSinceMs === null || this.holdsWrites) return;
-    if (!this.#isUndecided) this.#holdingSinceMs = null;
+    if (!this.#isCongested && !this.#isUndecided) this.#holdingSinceMs = null;
     this.#dependencies.unblocked();
   }
 
@@ -214,7 +222,11 @@ export class SpaceGuard {
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number, extraBytes = 0): boolean {
     const { requests, withdrawal } = this.#dependencies;
-    const isAdmitted = this.#disk?.admitWrite(end - start, requests.proposals.heldBytes) !== false;
+    this.#isCongested ||= this.#disk?.isCongested === true;
+    // A write that waits is checked again when it is released.
+    const isAdmitted =
+      (this.#isCongested && this.holdsWrites) ||
+      this.#disk?.admitWrite(end - start, requests.proposals.heldBytes) !== false;
     const isDiskLow =
       withdrawal.arePeersFull || (!isAdmitted && (this.#needsAlarm || (this.#isUndecided && !this.holdsWrites)));
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
