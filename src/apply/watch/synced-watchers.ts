@@ -86,6 +86,11 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
     return this.#index.size;
   }
 
+  /** Differs from the store's revision only while permissions are checked before a notification. */
+  get notifiedRevision(): number {
+    return this.#notifiedRevision;
+  }
+
   /** Returns true if the watcher has all events up to the current revision, and its start revision has been reached. */
   has(watcher: Watcher): boolean {
     const watchers = this.#watchers;
@@ -132,12 +137,12 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
 
   /** Notifies the watchers of a transaction that has just ended. */
   keysChanged(changes: TxnChanges): void {
-    this.#notifiedRevision = changes.revision;
     if (this.#longChanges.isOpen) return this.#endLongChanges(changes);
     const { permissions } = this.#dependencies;
     if (permissions.isOutdated || changes.count > 1) this.sendCollected();
     // Usually this checks all streams, so that none has to fall behind.
     if (permissions.isOutdated) permissions.work();
+    this.#notifiedRevision = changes.revision;
     if (this.#index.size === 0) return;
     if (this.#exceeds(this.#turnMax)) return this.#fallBehind(changes.revision, true);
     const batch = this.#batch;
@@ -183,6 +188,7 @@ export class SyncedWatchers implements ChangeListener, MatchVisitor {
   }
 
   #endLongChanges(changes: TxnChanges): void {
+    this.#notifiedRevision = changes.revision;
     this.keysChanging(changes);
     for (const group of this.#longChanges.end()) this.#dependencies.catchUps.startGroup(group, changes.revision, true);
     this.#dependencies.wake();

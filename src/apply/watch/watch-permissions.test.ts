@@ -52,7 +52,9 @@ test("a revoked permission cancels only the watchers in its range", async () => 
   harness.auth.revokePermission({ role: "reader", ...range("a", "b") });
   for (const key of ["a", "b"]) harness.put(key);
   harness.settle();
-  assert.match(client.next().cancelReason, /code = PermissionDenied desc = etcdserver: permission denied/);
+  const { cancelReason, header } = client.next();
+  assert.match(cancelReason, /code = PermissionDenied desc = etcdserver: permission denied/);
+  assert.equal(header?.revision, 1, "the event at revision 2 was not sent");
   assert.deepEqual([eventsOf(client.drainResponses()), client.end], [["b@3"], null]);
 });
 
@@ -67,4 +69,32 @@ test("with many watchers, the check takes many iterations, and neither leaks nor
   const expected = keys.map((key, i) => `${key}@${revisions[i]}`).filter((event) => event.startsWith("b"));
   assert.deepEqual(eventsOf(client.drainResponses()).toSorted(), expected.toSorted());
   assert.equal(harness.watches.watchers, 2500);
+});
+
+test("frequent changes to other roles hold up no stream, however many watchers precede it", async () => {
+  const { harness, client } = await watchAsAlice(...Array.from({ length: 2000 }, (_, i) => `a${i}`));
+  const other = harness.open(2);
+  harness.create(2, { key: "b" });
+  const received = { first: 0, second: 0 };
+  for (let i = 0; i < 30; i++) {
+    harness.auth.addRole(`role ${i}`);
+    for (const key of ["a0", "b"]) harness.put(key);
+    harness.turn();
+    received.first += eventsOf(client.drainResponses()).length;
+    received.second += eventsOf(other.drainResponses()).length;
+  }
+  assert.deepEqual(received, { first: 30, second: 30 });
+});
+
+test("a watcher ends if its permission is granted and revoked again between two checks", async () => {
+  const { harness, client } = await watchAsAlice("a");
+  harness.auth.addRole("unrelated");
+  harness.settle();
+  harness.auth.grantPermission({ name: "reader", perm: { permType: 0, ...range("c", "d") } });
+  harness.create(1, { key: "c" });
+  harness.auth.revokePermission({ role: "reader", ...range("c", "d") });
+  harness.put("c");
+  harness.settle();
+  const responses = client.drainResponses();
+  assert.deepEqual([eventsOf(responses), responses.map(({ canceled }) => canceled)], [[], [false, true]]);
 });

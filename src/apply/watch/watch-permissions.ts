@@ -25,7 +25,7 @@ interface WatchPermissionsOptions {
 
 export class WatchPermissions {
   readonly #options: WatchPermissionsOptions;
-  /** The generation for which `#checks` was started. */
+  /** The generation at the last call of `work`. */
   #generation: number;
   #checks: Generator<void, void, void> | null = null;
 
@@ -43,30 +43,57 @@ export class WatchPermissions {
     return this.#generation !== this.#options.auth.generation;
   }
 
+  /** Called when a watcher has been authorized, and added to its stream. */
+  created(stream: WatchStream): void {
+    if (this.#readableText(stream) !== stream.checkedRights) stream.checkedRights = undefined;
+  }
+
   /** Checks streams for one time slice. */
   work(): void {
-    if (this.isOutdated) this.#checks = this.#checkAll();
+    if (this.isOutdated) this.#checks ??= this.#checkAll();
     this.#generation = this.#options.auth.generation;
     for (let left = turnChecksMax; left > 0 && this.#checks !== null; left--)
       if (this.#checks.next().done === true) this.#checks = null;
   }
 
+  /** A change during a pass causes another pass. If it restarted this one, frequent changes would starve the last streams. */
   *#checkAll(): Generator<void, void, void> {
-    const { auth, streams, watchers, denied, checked } = this.#options;
-    for (const stream of streams.values()) {
-      const rights = auth.rightsOf(stream.user);
-      const isExempt = !auth.isEnabled || rights?.isRoot === true || stream.watchers.size === 0;
-      if (!isExempt && rights === undefined) denied(stream, null);
-      for (const watcher of isExempt || stream.isClosed ? [] : stream.watchers.all()) {
-        // The client may have canceled the watcher since the previous time slice.
-        const exists = !stream.isClosed && stream.find(watchers.id(watcher)) === watcher;
-        if (exists && !this.#mayRead(rights!, watcher)) denied(stream, stream.watchers.size === 1 ? null : watcher);
+    const { auth, streams, checked } = this.#options;
+    for (let generation = -1; generation !== auth.generation;) {
+      generation = auth.generation;
+      for (const stream of streams.values()) {
+        if (yield* this.#check(stream)) {
+          stream.authGeneration = auth.generation;
+          if (!stream.isClosed) checked(stream);
+        } else generation = -1;
         yield;
       }
-      stream.authGeneration = auth.generation;
-      if (!stream.isClosed) checked(stream);
-      yield;
     }
+  }
+
+  /** Ends the watchers that the stream's user may not read. Returns false if those rights have changed meanwhile. */
+  *#check(stream: WatchStream): Generator<void, boolean, void> {
+    const { auth, watchers, denied } = this.#options;
+    const [rights, text, before] = [auth.rightsOf(stream.user), this.#readableText(stream), stream.checkedRights];
+    stream.checkedRights = text;
+    if (!auth.isEnabled || rights?.isRoot === true || stream.watchers.size === 0 || stream.isClosed) return true;
+    if (rights === undefined) denied(stream, null);
+    if (rights === undefined || text === before) return true;
+    for (const watcher of stream.watchers.all()) {
+      // The client may have canceled the watcher since the previous time slice.
+      const exists = !stream.isClosed && stream.find(watchers.id(watcher)) === watcher;
+      if (exists && !this.#mayRead(rights, watcher)) denied(stream, stream.watchers.size === 1 ? null : watcher);
+      yield;
+      if (stream.checkedRights === text && this.#readableText(stream) === text) continue;
+      stream.checkedRights = undefined;
+      return false;
+    }
+    return true;
+  }
+
+  #readableText({ user }: WatchStream): string | undefined {
+    const { auth } = this.#options;
+    return auth.isEnabled ? auth.rightsOf(user)?.readableText : undefined;
   }
 
   #mayRead(rights: Rights, watcher: Watcher): boolean {

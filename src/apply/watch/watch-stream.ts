@@ -35,6 +35,8 @@ export class WatchStream {
   user = "";
   /** The `AuthStore.generation` for which the stream's watchers have been authorized. */
   authGeneration = 0;
+  /** The `Rights.readableText` that allows all of its watchers, or against which they are being checked, if known. */
+  checkedRights: string | undefined = undefined;
   /**
    * The watcher that has been sent a fragment but not the last one, or −1, and the sub revision at which it
    * continues. Clients join fragments per stream, so nothing else may be sent in between.

@@ -400,6 +400,7 @@ export class Watches {
     });
     stream.watchers.add(watcher);
     if (this.#options.auth.isEnabled) stream.user = this.#options.authorizer.user;
+    this.#permissions.created(stream);
     if (progressNotify && stream.progressWatchers++ === 0) this.#progress.add(stream);
     this.#responses.sendControl(stream, { revision, watchId: id, created: true });
     if (isPast) this.#catchUps.enqueue(watcher);
@@ -431,7 +432,8 @@ export class Watches {
   /** Returns a revision up to which the watcher has been sent all events, or has been told that they are compacted. */
   #sentRevision(watcher: Watcher): number {
     const { currentRevision } = this.#options.store;
-    if (this.#synced.has(watcher) || this.#watchers.state(watcher) === WatcherState.Compacted) return currentRevision;
+    if (this.#synced.has(watcher)) return this.#synced.notifiedRevision;
+    if (this.#watchers.state(watcher) === WatcherState.Compacted) return currentRevision;
     return Math.min(currentRevision, this.#watchers.minRevision(watcher) - 1);
   }
 

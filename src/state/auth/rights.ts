@@ -1,5 +1,5 @@
 /** A user's effective key permissions: the merged ranges of all of the user's roles. */
-import { compareBytes, isOpenEnd } from "../../platform/base/index.js";
+import { compareBytes, isOpenEnd, latin1Of } from "../../platform/base/index.js";
 import { type Permission, PermissionType } from "../../proto/index.js";
 import { BackwardRanges, dependsOnOrder } from "./backward-ranges.js";
 import { type KeyRange, RangeSet } from "./range-set.js";
@@ -39,10 +39,17 @@ class GrantedRanges {
   readonly #merged: RangeSet;
   /** Built on first use, because backward ranges are very rare. */
   #backward: BackwardRanges | null = null;
+  #text: string | null = null;
 
   constructor(ranges: readonly KeyRange[]) {
     this.#ranges = ranges;
     this.#merged = new RangeSet(ranges);
+  }
+
+  get text(): string {
+    return (this.#text ??= JSON.stringify(
+      this.#ranges.map(({ start, end }) => [latin1Of(start), end && latin1Of(end)]),
+    ));
   }
 
   intersect(range: KeyRange): KeyRange[] {
@@ -77,6 +84,11 @@ export class Rights {
     this.isRoot = isRoot;
     this.#read = new GrantedRanges(allowing(PermissionType.READ));
     this.#write = new GrantedRanges(allowing(PermissionType.WRITE));
+  }
+
+  /** A text that is equal only for rights that allow the same reads. */
+  get readableText(): string {
+    return this.isRoot ? rootName : this.#read.text;
   }
 
   /** Returns whether the result of `allows` for this range can depend on the order of the permissions. */
