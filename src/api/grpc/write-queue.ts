@@ -26,6 +26,7 @@ export class WriteQueue {
   readonly #records = new Map<number, Uint8Array>();
   #bytes = 0;
   #overtakingBytes = 0;
+  /** True while `release` dispatches a write, unless that has to wait again. */
   #isReleasing = false;
 
   constructor(requests: { readonly blocked: boolean }, space: { readonly holdsWrites: boolean }) {
@@ -52,6 +53,9 @@ export class WriteQueue {
       this.#overtakingBytes += length;
       return true;
     }
+    // A released write that has to wait again keeps its place.
+    this.#isReleasing = false;
+    if (this.#records.has(callId)) return false;
     this.#records.set(callId, copyOf(bytes, recordStart, recordEnd));
     this.#bytes += length + callBytes;
     return false;
@@ -61,10 +65,11 @@ export class WriteQueue {
   release(dispatch: (record: Uint8Array) => void): void {
     for (const [callId, record] of this.#records) {
       if (this.#requests.blocked || this.#space.holdsWrites) return;
-      this.remove(callId);
       this.#isReleasing = true;
       dispatch(record);
+      if (!this.#isReleasing) return;
       this.#isReleasing = false;
+      this.remove(callId);
     }
   }
 

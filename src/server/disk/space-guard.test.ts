@@ -220,16 +220,20 @@ test("a burst waits for the database instead of making a disk low that has room 
   await disk.leave(100 << 20);
   assert.ok(burst() > 16);
   assert.ok(guard.admits(raftMessage("proposal")), "a forwarded proposal cannot wait");
-  disk.flushedIndex = raft.commitIndex = raft.lastIndex;
-  guard.tick();
-  await setImmediate();
-  await disk.space.poll();
-  guard.tick();
-  assert.deepEqual([guard.holdsWrites, harness.unblocked, disk.space.isLow], [false, 1, false]);
-  burst();
+  // Each flush restarts the time limit.
+  for (let round = 1; round <= 3; round++) {
+    await setImmediate();
+    harness.nowMs += 3000;
+    disk.flushedIndex = raft.lastIndex;
+    guard.tick();
+    await setImmediate();
+    guard.tick();
+    assert.deepEqual([guard.holdsWrites, harness.unblocked, disk.space.isLow], [false, round, false]);
+    burst();
+  }
   harness.nowMs += 3500;
   guard.tick();
-  assert.deepEqual([guard.holdsWrites, harness.unblocked], [false, 2], "a database that is not flushed in time");
+  assert.deepEqual([guard.holdsWrites, harness.unblocked], [false, 4], "a database that is not flushed in time");
 });
 
 test("a member without space for the leader's entries clears an alarm that it has not seen applied", async () => {

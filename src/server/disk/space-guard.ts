@@ -72,9 +72,9 @@ export class SpaceGuard {
   /** The value of `#needsAlarm` that was last acted on. */
   #neededAlarm = false;
   #blindClears = 0;
-  /** Whether a write has found the disk congested, and it has been so ever since. */
-  #isCongested = false;
-  /** Since when writes have been held, or null if they are not. */
+  /** When a write found the disk congested, or null if a tick has since found that it is not. */
+  #congestedSinceMs: number | null = null;
+  /** Since when writes have been held because the disk is low, or null if they are not. */
   #holdingSinceMs: number | null = null;
   /** Calls that will be rejected as soon as the alarm is active, in order of deadline. */
   #pendingRejections: { readonly callId: number; readonly untilMs: number }[] = [];
@@ -92,10 +92,7 @@ export class SpaceGuard {
     this.#alarms = alarms;
     this.#quota = new Quota(dependencies.config.quotaBackendBytes, () => dependencies.apply.progress.dbSize);
     this.#disk = dependencies.disk;
-    this.#disk?.onPoll(() => {
-      this.#isCongested &&= this.#disk!.isCongested;
-      this.#updateDiskAlarm();
-    });
+    this.#disk?.onPoll(() => this.#updateDiskAlarm());
   }
 
   /** The cluster's active alarms. */
@@ -116,12 +113,23 @@ export class SpaceGuard {
     return !this.#quota.allows(this.#dependencies.config.maxRequestBytes);
   }
 
-  /**
-   * If true, requests that add data must wait until `unblocked` is called. Either the disk is congested, or they would
-   * use up the space that the alarm and the deletes may need. They wait for at most half of the request timeout.
-   */
+  /** If true, requests that add data must wait until `unblocked` is called. */
   get holdsWrites(): boolean {
-    if (!this.#isCongested && !this.#isUndecided) return false;
+    return this.#waitsForFlush || this.#waitsForDecision;
+  }
+
+  /** Whether writes wait for a congested disk. If that takes half of the request timeout, the estimate decides. */
+  get #waitsForFlush(): boolean {
+    const sinceMs = this.#congestedSinceMs;
+    return sinceMs !== null && !this.#disk!.isLow && this.#dependencies.nowMs() - sinceMs < this.#timeoutMs / 2;
+  }
+
+  /**
+   * Whether writes wait because they would use up the space that the alarm and the deletes may need. After half of the
+   * request timeout, they are rejected instead.
+   */
+  get #waitsForDecision(): boolean {
+    if (!this.#isUndecided) return false;
     const now = this.#dependencies.nowMs();
     return now - (this.#holdingSinceMs ??= now) < this.#timeoutMs / 2;
   }
@@ -139,9 +147,7 @@ export class SpaceGuard {
     if (this.#disk === undefined) return true;
     // The last of the space is kept from puts, unless the alarm rejects them when they are applied.
     const isRecovering = this.#neededAlarm && (this.hasNoSpaceAlarm || !entries.some(mayAddData));
-    // A proposal cannot wait, so congestion does not stop it.
-    if (kind === "proposal" && this.#isUndecided && this.holdsWrites) return false;
-    if (kind === "proposal") return this.#disk.admitEntries(entries, isRecovering);
+    if (kind === "proposal") return !this.#waitsForDecision && this.#disk.admitEntries(entries, isRecovering);
     if (this.#disk.admitEntries(entries, isRecovering)) return true;
     const { raft, symptoms, nowMs } = this.#dependencies;
     // These entries may include an alarm that the previous run proposed.
@@ -185,10 +191,16 @@ export class SpaceGuard {
     this.#updateFallingBehind();
     if (this.#needsAlarm !== this.#neededAlarm) this.#updateDiskAlarm();
     if (this.#pendingRejections.length > 0) this.#rejectDueCalls(this.#dependencies.nowMs());
-    if (this.#isCongested) this.#disk!.settle(this.#dependencies.raft.commitIndex);
-    if (this.#holdingSinceMs === null || this.holdsWrites) return;
-    if (!this.#isCongested && !this.#isUndecided) this.#holdingSinceMs = null;
+    if (this.#congestedSinceMs !== null) this.#checkCongestion(this.#disk!);
+    if (this.#holdingSinceMs === null || this.#waitsForDecision) return;
+    if (!this.#isUndecided) this.#holdingSinceMs = null;
     this.#dependencies.unblocked();
+  }
+
+  #checkCongestion(disk: DiskSpace): void {
+    if (disk.isCongested) void disk.poll();
+    else this.#congestedSinceMs = null;
+    if (!this.#waitsForFlush) this.#dependencies.unblocked();
   }
 
   /**
@@ -222,13 +234,12 @@ export class SpaceGuard {
    */
   isOutOfSpace(field: number, bytes: Uint8Array, start: number, end: number, extraBytes = 0): boolean {
     const { requests, withdrawal } = this.#dependencies;
-    this.#isCongested ||= this.#disk?.isCongested === true;
+    if (this.#disk?.isCongested === true) this.#congestedSinceMs ??= this.#dependencies.nowMs();
     // A write that waits is checked again when it is released.
     const isAdmitted =
-      (this.#isCongested && this.holdsWrites) ||
-      this.#disk?.admitWrite(end - start, requests.proposals.heldBytes) !== false;
+      this.#waitsForFlush || this.#disk?.admitWrite(end - start, requests.proposals.heldBytes) !== false;
     const isDiskLow =
-      withdrawal.arePeersFull || (!isAdmitted && (this.#needsAlarm || (this.#isUndecided && !this.holdsWrites)));
+      withdrawal.arePeersFull || (!isAdmitted && (this.#needsAlarm || (this.#isUndecided && !this.#waitsForDecision)));
     if (!isDiskLow && this.#quota.allowsAny(end - start)) return false;
     const cost = requestCost(field, bytes, start, end);
     // `#updateDiskAlarm` proposes the alarm, on the members whose disks are low.
