@@ -31,6 +31,26 @@ func session(client *clientv3.Client, seconds int) *concurrency.Session {
 	return s
 }
 
+type cancelKey struct{}
+
+// cancelingWatcher cancels a context from canceledOnceWaiting as soon as its call has opened a watch.
+type cancelingWatcher struct{ clientv3.Watcher }
+
+func (w cancelingWatcher) Watch(ctx context.Context, key string, options ...clientv3.OpOption) clientv3.WatchChan {
+	responses := w.Watcher.Watch(ctx, key, options...)
+	if cancel, ok := ctx.Value(cancelKey{}).(context.CancelFunc); ok {
+		cancel()
+	}
+	return responses
+}
+
+// canceledOnceWaiting returns a context that ends when a Lock or Campaign waits for its predecessor. The caller's key
+// exists sooner, but clientv3 does not delete it if the call is canceled before it has the response to that write.
+func canceledOnceWaiting(ctx context.Context) context.Context {
+	waits, cancel := context.WithCancel(ctx)
+	return context.WithValue(waits, cancelKey{}, cancel)
+}
+
 // mutexes checks that waiters acquire the lock in order, that only one holds it at a time, and that a canceled waiter
 // leaves no key behind.
 func mutexes(ctx context.Context, client *clientv3.Client) {
@@ -63,9 +83,7 @@ func mutexes(ctx context.Context, client *clientv3.Client) {
 	}
 	other := concurrency.NewMutex(session(client, 30), "lock")
 	fmt.Println("try lock", errors.Is(other.TryLock(ctx), concurrency.ErrLocked))
-	waits, giveUp := context.WithCancel(ctx)
-	go func() { waitForKeys(ctx, client, "lock/", count+2); giveUp() }()
-	fmt.Println("canceled lock", errText(other.Lock(waits)))
+	fmt.Println("canceled lock", errText(other.Lock(canceledOnceWaiting(ctx))))
 	waitForKeys(ctx, client, "lock/", count+1)
 	fatal("unlock", first.Unlock(ctx))
 	waiting.Wait()
@@ -133,9 +151,7 @@ func elections(ctx context.Context, client *clientv3.Client) {
 	resumed := concurrency.ResumeElection(two, "vote/", second.Key(), second.Rev())
 	fatal("proclaim of a resumed election", resumed.Proclaim(ctx, "two again"))
 	observe()
-	waits, giveUp := context.WithCancel(ctx)
-	go func() { waitForKeys(ctx, client, "vote/", 2); giveUp() }()
-	fmt.Println("canceled campaign", errText(concurrency.NewElection(one, "vote").Campaign(waits, "late")))
+	fmt.Println("canceled campaign", errText(concurrency.NewElection(one, "vote").Campaign(canceledOnceWaiting(ctx), "late")))
 	waitForKeys(ctx, client, "vote/", 1)
 	fatal("resign", second.Resign(ctx))
 	_, err = first.Leader(ctx)
@@ -180,6 +196,7 @@ func transactions(ctx context.Context, client *clientv3.Client) {
 }
 
 func concurrencyScenario(ctx context.Context, client *clientv3.Client) {
+	client.Watcher = cancelingWatcher{client.Watcher}
 	mutexes(ctx, client)
 	endedSessions(ctx, client)
 	elections(ctx, client)
