@@ -92,8 +92,10 @@ export class Checker {
   readonly #reachedIndexes = new Map<bigint, number>();
   /** The members of the last configuration. */
   membership: readonly Member[] = [];
-  /** Index of the last change if that is a removal which names a successor, or else 0. */
+  /** The entry from which a leader needs the Raft log in order to know of a successor to add, or 0 if there is none. */
   vacancyIndex = 0;
+  /** The removals that name a successor, since the last change that concerned another member. */
+  #vacancies: { readonly index: number; readonly successorId: bigint }[] = [];
   /** The index of the last change, and the member that it concerns, if any. */
   lastChange = { index: 0, nodeId: 0n };
   /** Called when a ConfChangeV2 is first written to any member's log. */
@@ -286,10 +288,24 @@ export class Checker {
         else this.successorIds.delete(id);
       this.membership = members;
       this.lastChange = { index, nodeId: change.type === "confChange" ? change.nodeId : 0n };
-      this.vacancyIndex = change.type === "confChange" && change.context?.replaces === change.nodeId ? index : 0;
+      this.#trackVacancies(change);
     } else if (known !== text) {
       this.#fail("equal configurations", `${member.name} has a different configuration at entry ${index}`);
     }
+  }
+
+  #trackVacancies(change: Extract<FromApply, { type: "confChange" | "jointChange" }>): void {
+    const accepted = change.type === "confChange" && change.rejection === null ? change : null;
+    if (accepted?.context && accepted.context.replaces === accepted.nodeId) {
+      this.#vacancies.push({ index: change.index, successorId: accepted.context.member.id });
+      this.vacancyIndex = change.index;
+      return;
+    }
+    const exists = (id: bigint): boolean => change.members.some((each) => each.id === id);
+    if (!this.#vacancies.some(({ successorId }) => successorId === accepted?.nodeId && exists(successorId)))
+      this.#vacancies = [];
+    const isOpen = this.#vacancies.some(({ successorId }) => !exists(successorId) && !this.removedIds.has(successorId));
+    this.vacancyIndex = isOpen ? this.#vacancies[0]!.index : 0;
   }
 
   /** Called when a member has applied an entry. `digest` covers the changes that the entry made. */

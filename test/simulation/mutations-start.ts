@@ -174,25 +174,25 @@ export const startMutations: readonly Mutation[] = [
   {
     name: "start: --resume trusts a removal that was rejected before a restart",
     rule: voters,
-    edits: [edit("server/cluster/cluster", " || !ids.delete(nodeId)", "")],
+    edits: [edit("state/membership/vacancies", " && ids.delete(nodeId)", "")],
     test: { file: "src/server/cluster/cluster", name: "removal that was rejected" },
   },
   {
     name: "start: --check-membership misses a successor that is yet to be added",
     rule: "a safe start is not refused",
-    edits: [edit(decision, "data.hasVacancy === true", "false")],
+    edits: [edit(decision, "members.length + vacancies", "members.length")],
     firstSeed: 991241823,
   },
   {
     name: "start: a second rejoin cancels the addition of the first",
     rule: prepared,
-    edits: [edit("server/cluster/cluster-view", "[...this.vacancies, vacancy]", "[vacancy]")],
+    edits: [edit("state/membership/vacancies", "[...vacancies, vacancy]", "[vacancy]")],
     firstSeed: 991244865,
   },
   {
     name: "start: --check-membership counts a successor",
     rule: "a safe start is not refused",
-    edits: [edit(decision, "[size, members.length]", "[members.length]")],
+    edits: [edit(decision, "sizeMin <= configured.length", "members.length <= configured.length")],
     firstSeed: 45,
   },
   {
@@ -204,7 +204,7 @@ export const startMutations: readonly Mutation[] = [
   {
     name: "start: a pending successor survives --force-new-cluster",
     rule: voters,
-    edits: [edit("server/recovery/force-new-cluster", "changes.length === 0 && vacancyOf", "false && vacancyOf")],
+    edits: [edit("server/recovery/force-new-cluster", "vacancies > 0", "false")],
     firstSeed: 72,
   },
 ];

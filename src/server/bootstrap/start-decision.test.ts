@@ -80,18 +80,27 @@ test("a member with data waits for no peer that it lists, and only briefly for t
 });
 
 test("of two hosts that have run alone and start at once, each waits until it can know whether the other serves", () => {
-  const decide = (url: string, members: readonly Member[], hasQuorum = false): string[] => {
+  const decide = (url: string, members: readonly Member[], hasQuorum = false, hasHeardSelf = true): string[] => {
     const peer = { ...b, peerURLs: [url] };
     const rival = view(peer, { clusterId: 5n, members, hasQuorum });
     const facts = { ...factsOf(data("intact", [self]), {}, view(self, { members: [] })), configured: [self, peer, c] };
     const configuredId = planFoundingMember(facts.configured, self).clusterId;
     const responses = new Map([...facts.responses, [url, { ...rival, configuredId }]]);
+    if (!hasHeardSelf) responses.delete(urlsOf(self));
     return [0, 300, 1000].map((elapsedMs) => decideStart({ ...facts, responses, elapsedMs }).kind);
   };
   assert.deepEqual(decide("http://a:1", []), ["wait", "wait", "resume"], "the lower URL goes first");
   assert.deepEqual(decide("http://z:1", []), ["wait", "resume", "resume"], "the other may have missed this process");
   assert.deepEqual(decide("http://z:1", [b]), ["wait", "wait", "resume"], "the other is electing its leader");
   assert.deepEqual(decide("http://z:1", [b], true), ["refuse", "refuse", "refuse"]);
+  assert.deepEqual(decide("http://z:1", [b], true, false), ["wait", "wait", "resume"], "this process may be a copy");
+});
+
+test("--check-membership counts every successor that is yet to be added", () => {
+  const decide = (vacancies: number): string =>
+    verdictOf(factsOf({ ...data("intact", [self]), vacancies }, { checkMembership: true }));
+  assert.match(decide(1), /^refuse: .*cluster of size 2, but this installation has size 3/);
+  assert.equal(decide(2), "resume");
 });
 
 test("a host that has been added again, but is still configured as a founder, is told to join", () => {

@@ -96,7 +96,9 @@ const isInGrace = ({ config, elapsedMs }: StartFacts): boolean =>
  * before this process listened.
  */
 function yieldsTo(facts: StartFacts, { peer, members, clusterId, configuredId, hasQuorum }: PeerView): boolean {
-  if (configuredId !== configuredIdOf(facts) || clusterId === configuredId || hasQuorum === true) return false;
+  // `objectionTo` can judge a peer that serves only if it knows who responds at the URLs of this process.
+  const isJudged = hasQuorum === true && facts.responses.has(urlsOf(facts.self));
+  if (configuredId !== configuredIdOf(facts) || clusterId === configuredId || isJudged) return false;
   const goesFirst = members.length > 0 || urlsOf(peer) < urlsOf(facts.self);
   return goesFirst ? facts.elapsedMs < facts.config.electionTimeout : isInGrace(facts);
 }
@@ -328,7 +330,7 @@ function isForeign(data: MemberData, view: PeerView): boolean {
 /** Implements the part of --check-membership and --expected-history that needs no peer. */
 function misfitOf(facts: StartFacts, data: MemberData): string | null {
   const { config, configured, self } = facts;
-  const { members, history } = data;
+  const { members, history, vacancies = 0 } = data;
   const own = members.find(({ id }) => id === data.memberId);
   // A learner that is still catching up, and a removed member, know only their peers.
   const [stored, allowed] = own === undefined ? [members, configured] : [[own], [self]];
@@ -340,9 +342,10 @@ function misfitOf(facts: StartFacts, data: MemberData): string | null {
     return `the data belongs to another installation, or predates a recovery: its history is ${history.identity.join()}, not ${config.expectedHistory}`;
   }
   // A replacement in progress adds or removes a member without changing the size.
-  const size = members.filter(({ replacedBy }) => replacedBy === undefined).length + (data.hasVacancy === true ? 1 : 0);
-  if (own?.isLearner !== false || [size, members.length].includes(configured.length)) return null;
-  return `the data belongs to a cluster of size ${size}, but this installation has size ${configured.length}`;
+  const sizeMin = members.filter(({ replacedBy }) => replacedBy === undefined).length;
+  const sizeMax = members.length + vacancies;
+  if (own?.isLearner !== false || (sizeMin <= configured.length && configured.length <= sizeMax)) return null;
+  return `the data belongs to a cluster of size ${sizeMin + vacancies}, but this installation has size ${configured.length}`;
 }
 
 const cannotFetch =

@@ -11,8 +11,8 @@ export interface MemberData extends MemberIdentity {
   readonly kind: "blank" | "restored" | "intact";
   readonly members: readonly Member[];
   readonly removed: ReadonlySet<bigint>;
-  /** Whether the last change has removed a member, and names a successor that is yet to be added. */
-  readonly hasVacancy?: boolean;
+  /** Number of removed members whose successors are yet to be added. */
+  readonly vacancies?: number;
   readonly history: History;
   /** Whether --force-new-cluster has already been applied to this data, and has been set ever since. */
   readonly wasForced: boolean;

@@ -83,9 +83,9 @@ export class Start {
     write: (batches: readonly EntryBatch[]) => Promise<void>,
   ): Promise<Pick<MemberState, "joined" | "departed"> | (NewMember & { readonly replaces: MemberData["kind"] })> {
     const { config, logger } = this.#ports;
-    const { members, removed, hasVacancy } = membershipAt(stored);
+    const { members, removed, vacancies } = membershipAt(stored);
     const kind = stageOf(stored.log, members, data.memberId);
-    const verdict = await this.#decide({ ...data, kind, members, removed, hasVacancy });
+    const verdict = await this.#decide({ ...data, kind, members, removed, vacancies });
     if ("member" in verdict) return { ...verdict.member, replaces: kind };
     if (verdict.kind !== "force") {
       // A member that has joined needs its peers' list until it has applied its own addition.

@@ -7,12 +7,14 @@
 import { EntryType, silentLogger } from "../../platform/base/index.js";
 import type { ConfState } from "../../proto/index.js";
 import {
+  acceptedChanges,
   attributesIn,
   confChangesIn,
   formatConfState,
   MembershipStore,
   readConfChange,
-  vacancyOf,
+  vacanciesAfter,
+  hasExisted,
   withLearners,
   type Member,
 } from "../../state/membership/index.js";
@@ -27,11 +29,14 @@ export interface StoredMembership {
   readonly learnersMax: number;
 }
 
-/** Returns the membership after the entry at `lastIndex`, by default the last one that is known to be committed. */
+/**
+ * Returns the membership after the entry at `lastIndex`, by default the last one that is known to be committed, and the
+ * number of successors that are yet to be added.
+ */
 export function membershipAt(
   { log, ready, learnersMax }: StoredMembership,
   lastIndex = log.hardState?.commit ?? 0,
-): { members: Member[]; removed: ReadonlySet<bigint>; confState: ConfState; hasVacancy: boolean } {
+): { members: Member[]; removed: ReadonlySet<bigint>; confState: ConfState; vacancies: number } {
   const backend = new MemoryBackend();
   backend.put(Bucket.Meta, metaKey.confState, formatConfState(ready.confState ?? log.mark.confState));
   const earlierChanges = [...confChangesIn(log.batches, log.hardState?.commit ?? 0).values()];
@@ -55,7 +60,8 @@ export function membershipAt(
     }
   }
   const members = store.sortedMembers();
-  const last = earlierChanges.at(-1);
-  const hasVacancy = vacancyOf(last) !== null && store.removed.has(last!.nodeId);
-  return { members, removed: store.removed, confState: withLearners(store.confState!, members), hasVacancy };
+  const changes = confChangesIn(log.batches, Math.max(lastIndex, ready.consistentIndex)).values();
+  const named = acceptedChanges(changes, log.mark.confState, store).reduce(vacanciesAfter, []);
+  const vacancies = named.filter(({ member }) => !hasExisted(store, member.id)).length;
+  return { members, removed: store.removed, confState: withLearners(store.confState!, members), vacancies };
 }

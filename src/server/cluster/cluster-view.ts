@@ -7,7 +7,8 @@
 import {
   replacementOf,
   type ConfChange,
-  vacancyOf,
+  vacanciesAfter,
+  type Vacancies,
   type DowngradeInfo,
   type Member,
   type Membership,
@@ -36,8 +37,7 @@ export class ClusterView implements Membership {
   /** The cluster version, such as "3.7.0", or null until the cluster has one. */
   version: string | null;
   downgrade: DowngradeInfo;
-  /** The removals that name a successor, since the last change that was not a step of such a replacement. */
-  vacancies: readonly NonNullable<ConfChange["context"]>[] = [];
+  vacancies: Vacancies = [];
   #lastChange: Change | null = null;
   readonly #joined: readonly Member[];
   readonly #departed: ReadonlySet<bigint>;
@@ -60,10 +60,7 @@ export class ClusterView implements Membership {
   }
   set lastChange(change: Change | null) {
     this.#lastChange = change;
-    const vacancy = vacancyOf(change);
-    const isRemoval = !change?.context || change.context.onlyIfLearner === true;
-    if (vacancy !== null) this.vacancies = [...this.vacancies, vacancy];
-    else if (isRemoval || !this.vacancies.some(({ member }) => member.id === change.nodeId)) this.vacancies = [];
+    this.vacancies = vacanciesAfter(this.vacancies, change);
   }
 
   /** Replaces the state with that of an installed snapshot. */

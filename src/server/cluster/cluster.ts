@@ -14,7 +14,7 @@ import {
   type EtcdError,
 } from "../../proto/errors/index.js";
 import { ConfChangeType } from "../../proto/index.js";
-import { confChangesIn, quorumOf } from "../../state/membership/index.js";
+import { acceptedChanges, confChangesIn, hasExisted, quorumOf } from "../../state/membership/index.js";
 import type { PeerNetwork } from "../../peer/index.js";
 import { none } from "../../raft/index.js";
 import type { ApplyEvent } from "../requests/apply-client.js";
@@ -115,21 +115,12 @@ export class Cluster implements TimeoutErrorSource {
     this.#recallChanges(log);
   }
 
-  /**
-   * Goes through the changes that an earlier process has applied. The Raft log does not record which it has rejected, but
-   * a removal has had an effect only if its member existed before, and is gone now.
-   */
+  /** Goes through the changes that an earlier process has applied. */
   #recallChanges({ batches, mark }: Pick<ReplayedLog, "batches" | "mark">): void {
-    const { voters, votersOutgoing, learners } = mark.confState;
-    const ids = new Set([...voters, ...votersOutgoing, ...learners]);
-    for (const [index, change] of confChangesIn(batches, this.#options.raft.node.appliedIndex)) {
-      const { type, nodeId, context } = change;
+    const changes = confChangesIn(batches, this.#options.raft.node.appliedIndex);
+    for (const [index, { type, nodeId }] of changes)
       if (type === ConfChangeType.AddLearnerNode) this.#truncateIfLimitMatters(index, nodeId);
-      if (type === ConfChangeType.RemoveNode) {
-        if (!this.view.removed.has(nodeId) || !ids.delete(nodeId)) continue;
-      } else if (type !== ConfChangeType.UpdateNode && context?.isPromote === false) ids.add(nodeId);
-      this.view.lastChange = change;
-    }
+    for (const change of acceptedChanges(changes.values(), mark.confState, this.view)) this.view.lastChange = change;
   }
 
   /**
@@ -138,8 +129,7 @@ export class Cluster implements TimeoutErrorSource {
    */
   #truncateIfLimitMatters(index: number, learnerId: bigint): void {
     const { config, raft } = this.#options;
-    const isRejected = !this.view.members.has(learnerId) && !this.view.removed.has(learnerId);
-    if (isRejected || this.view.learnerCount > config.maxLearners) raft.cutUpTo(index);
+    if (!hasExisted(this.view, learnerId) || this.view.learnerCount > config.maxLearners) raft.cutUpTo(index);
   }
 
   /**

@@ -21,6 +21,7 @@ import {
   type Member,
 } from "../../state/membership/index.js";
 import { ReplayedLog } from "../bootstrap/bootstrap.js";
+import { membershipAt } from "../bootstrap/wal-membership.js";
 import { forceNewCluster } from "./force-new-cluster.js";
 
 const member = (id: bigint, isLearner = false): Member => ({
@@ -117,8 +118,32 @@ test("keeps the writes after an uncommitted removal of this member", () => {
   assert.deepEqual([[...confChangesIn(entries, Infinity).values()][0]?.nodeId, log.hardState?.commit], [2n, 3]);
 });
 
-test("the successor that the last removal names is not added afterwards", () => {
-  const log = logOf(1, removal(2n, formatContext(member(3n, true), { replaces: 2n })));
-  const entries = force(log, { ...emptyConfState, voters: [1n, 2n] }, 1n);
-  assert.equal([...confChangesIn(entries, Infinity).values()].at(-1)?.type, ConfChangeType.UpdateNode);
+const addition = (nodeId: bigint, type: ConfChangeType = ConfChangeType.AddLearnerNode) => ({
+  type: EntryType.ConfChange,
+  data: encodeRaftConfChange({ type, nodeId, context: formatMember(member(nodeId, type !== ConfChangeType.AddNode)) }),
+});
+const founders = (...ids: bigint[]) => ids.map((id) => addition(id, ConfChangeType.AddNode));
+const rejoin = (oldId: bigint, newId: bigint) =>
+  removal(oldId, formatContext(member(newId, true), { replaces: oldId }));
+
+test("the successor that a removal names is not added afterwards, even if a rejected change follows", () => {
+  for (const rejected of [[], [removal(2n)]]) {
+    const log = logOf(3 + rejected.length, ...founders(1n, 2n), rejoin(2n, 3n), ...rejected);
+    const entries = force(log, emptyConfState, 1n);
+    assert.equal([...confChangesIn(entries, Infinity).values()].at(-1)?.type, ConfChangeType.UpdateNode);
+  }
+});
+
+test("counts the successors that are yet to be added, until the operator changes the membership", () => {
+  const vacanciesAfter = (...changes: ReturnType<typeof removal>[]): number => {
+    const log = logOf(5 + changes.length, ...founders(1n, 2n, 3n, 4n, 5n), ...changes);
+    const ready = { confState: emptyConfState, members: [], removedMembers: [], consistentIndex: 0 };
+    return membershipAt({ log, ready, learnersMax: 1 }).vacancies;
+  };
+  const both = [rejoin(4n, 6n), rejoin(5n, 7n)];
+  assert.equal(vacanciesAfter(...both), 2);
+  assert.equal(vacanciesAfter(...both, addition(7n)), 1);
+  assert.equal(vacanciesAfter(...both, removal(5n)), 2, "a repeated removal is rejected");
+  assert.equal(vacanciesAfter(...both, addition(7n), addition(8n)), 1, "a second learner is rejected");
+  assert.equal(vacanciesAfter(...both, addition(8n)), 0);
 });

@@ -5,13 +5,7 @@
  * The stored commit index lags behind the acknowledged writes, so the whole WAL is kept. Thread: main, at startup.
  */
 import { EntryBatch, EntryType, type Logger } from "../../platform/base/index.js";
-import {
-  applyJointChange,
-  confChangesIn,
-  formatMember,
-  formatPromoteContext,
-  vacancyOf,
-} from "../../state/membership/index.js";
+import { applyJointChange, confChangesIn, formatMember, formatPromoteContext } from "../../state/membership/index.js";
 import { ConfChangeType, encodeRaftConfChange, type ConfState } from "../../proto/index.js";
 import { confChangeEntries, type ReplayedLog } from "../bootstrap/bootstrap.js";
 import { membershipAt, type StoredMembership } from "../bootstrap/wal-membership.js";
@@ -34,10 +28,10 @@ export function forceNewCluster(stored: StoredMembership, localId: bigint, logge
   const tail = { "first-index": committed + 1, "last-index": log.lastIndex, entries: log.lastIndex - committed };
   if (tail.entries > 0) logger.info("keeping WAL entries beyond the stored commit index", tail);
   const rewritten = voidRemovals(log, committed, localId);
-  const { confState, members } = membershipAt(stored, log.lastIndex);
+  const { confState, members, vacancies } = membershipAt(stored, log.lastIndex);
   const changes = [...changesForSingleMember(confState, localId)];
-  // Any further change keeps the member from adding the successor that the last removal names.
-  if (changes.length === 0 && vacancyOf([...confChangesIn(log.batches, Infinity).values()].at(-1)) !== null) {
+  // Any further change keeps the member from adding a successor that a removal names.
+  if (changes.length === 0 && vacancies > 0) {
     const context = formatMember(members[0]!);
     changes.push(encodeRaftConfChange({ type: ConfChangeType.UpdateNode, nodeId: localId, context }));
   }

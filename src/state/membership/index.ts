@@ -32,4 +32,5 @@ export { MembershipStore, type DowngradeInfo } from "./membership-store.js";
 export { parsePeerUrls } from "./peer-urls.js";
 export { clusterVersionText, compareMajorMinor, parseVersion, serverVersionText, type Version } from "./version.js";
 export { findV2Data, formatV2Store, isV2DataPath } from "./v2-store.js";
+export { acceptedChanges, hasExisted, vacanciesAfter, type Vacancies } from "./vacancies.js";
 export { attributesIn, confChangesIn, readConfChange } from "./conf-entries.js";
