@@ -155,7 +155,7 @@ test("a large request is logged without its value", { skip }, async () => {
     });
     await client.unary("/etcdserverpb.KV/Put", long);
     client.close();
-    const line = JSON.parse(await pair.ours.member.waitForLog("value_size:1000000")) as Line;
+    const line = JSON.parse(await pair.ours.member.waitForLog('"response type":"/etcdserverpb.KV/Put"')) as Line;
     assert.equal(line["request size"], long.length);
     assert.equal(line["request content"], 'key:"k" value_size:1000000 ');
   } finally {

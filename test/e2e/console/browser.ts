@@ -84,6 +84,13 @@ export async function press(page: Page, name: string | RegExp): Promise<void> {
   await page.getByRole("button", { name, exact: true }).click();
 }
 
+/** Presses a button of a conflict once its comparison has loaded, which moves the button. */
+export async function overrule(page: Page, name: string): Promise<void> {
+  await page.getByRole("button", { name, exact: true }).waitFor();
+  await page.locator("dialog [aria-busy]").first().waitFor({ state: "detached" });
+  await press(page, name);
+}
+
 /**
  * Checks the current view with axe-core in both themes, and that it fits a phone's width. With SCREENSHOTS=DIRECTORY,
  * it also saves a picture of each.

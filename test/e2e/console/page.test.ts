@@ -6,7 +6,7 @@ import { bytes } from "../../../src/client/library/index.js";
 import { base64, callAt, Cluster, etcdBinaries, ourCommand, until, isLongRun } from "../../support/index.js";
 import { runOwnEtcdctl } from "../own-etcdctl.js";
 import { hexId, ReplaceCommand, spareMember } from "../cluster/replace-command.js";
-import { checkView, openPage, press, see, show } from "./browser.js";
+import { checkView, openPage, overrule, press, see, show } from "./browser.js";
 import { RunningConsole, startCluster } from "./harness.js";
 import { deploymentKey, objects, putMany, secretKey, seedKubernetes } from "./kubernetes-store.js";
 
@@ -203,9 +203,9 @@ test("old keys, large values, managedFields, CBOR secrets and the heaviest clien
     await dialog.locator(".removed").getByText("first").waitFor();
     await client.put("setting", "newest");
     await compact();
-    await press(page, "Save anyway");
+    await overrule(page, "Save anyway");
     await dialog.locator(".added").getByText("newest").waitFor();
-    await press(page, "Save anyway");
+    await overrule(page, "Save anyway");
     await dialog.waitFor({ state: "detached" });
   });
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { Route } from "playwright-core";
 import { etcdBinaries, isLongRun, ourBinaries, until } from "../../support/index.js";
-import { checkView, openPage, press, see, show } from "./browser.js";
+import { checkView, openPage, overrule, press, see, show } from "./browser.js";
 import { RunningConsole, startCluster } from "./harness.js";
 import { putMany } from "./kubernetes-store.js";
 
@@ -37,7 +37,7 @@ async function checkWrites(t: TestContext, etcd: string): Promise<void> {
     await see(page, "The key already exists");
     await dialog.getByLabel("Key").press("Enter");
     // This button would be disabled during a second write, and gone after it.
-    await press(page, "Overwrite");
+    await overrule(page, "Overwrite");
     await see(page, `Overwrote the key at revision ${first + 1}.`);
 
     await show(page, "keys?prefix=enter/");
@@ -63,7 +63,7 @@ async function checkWrites(t: TestContext, etcd: string): Promise<void> {
     await dialog.locator(".added").getByText("second").waitFor();
     await client.delete("leased");
     await press(page, "Save");
-    await press(page, "Save anyway");
+    await overrule(page, "Save anyway");
     await closed();
     assert.equal((await client.get("leased"))?.lease, lease.id);
 
@@ -73,7 +73,7 @@ async function checkWrites(t: TestContext, etcd: string): Promise<void> {
     await press(page, "Save");
     await see(page, "If you save, the key never expires.");
     await checkView(page, "lost-lease");
-    await press(page, "Save anyway");
+    await overrule(page, "Save anyway");
     await see(page, /Created the key at revision \d+, without a lease/);
   });
 
