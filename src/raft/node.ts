@@ -309,11 +309,11 @@ export class RaftNode {
     return this.#dispatch(message);
   }
 
-  /** Tells a stale leader or pre-candidate of the current term, which it might otherwise never learn. */
+  /** Tells a stale leader or candidate of the current term, which it might otherwise never learn. */
   #onEarlierTerm(message: MessageInTerm): Outcome {
     if (message.kind === "append" || message.kind === "heartbeat") {
       this.#member.send(acknowledgmentOf(this.#member, message.from, 0));
-    } else if (message.kind === "voteRequest" && message.isPreVote) {
+    } else if (message.kind === "voteRequest") {
       this.#sendVote(message, false);
     }
     return "ok";

@@ -42,13 +42,15 @@ test("a message of a later term makes a member in any role a follower in that te
   }
 });
 
-test("a message of an earlier term changes nothing, and only a leader or pre-candidate gets a response (§3.3)", () => {
+test("a message of an earlier term changes nothing, and only a leader or candidate gets a response (§3.3)", () => {
   for (const kind of kinds.filter((each) => each !== "proposal" && each !== "readRequest")) {
     const { one } = started({ logs: [[1, 2]], term: 5 });
     const sent = one.respondTo(2n, kind, { term: 4 });
     const expected = kind === "append" || kind === "heartbeat" ? [[2n, 5, 0]] : [];
     assert.deepEqual(pick(sent, "acknowledgment", "to", "term", "index"), expected, kind);
-    assert.equal(sent.length, expected.length, kind);
+    const refusals = kind === "voteRequest" ? [[false, false, 5]] : [];
+    assert.deepEqual(pick(sent, "voteResponse", "isPreVote", "isGranted", "term"), refusals, kind);
+    assert.equal(sent.length, expected.length + refusals.length, kind);
     assert.deepEqual([one.standing, one.node.vote, one.node.commitIndex], [["follower", 5, none], none, 0], kind);
     assert.equal(one.reads.size, 0);
   }

@@ -27,7 +27,7 @@ export const rareBranches: Readonly<Record<string, RareBranch>> = {
   },
   "election lost": at("raft/node", "this.#follow(none);\n        }\n        else if (isPreVote)"),
   "stale leader told of a later term": at("raft/node", "this.#member.send(acknowledgmentOf("),
-  "stale pre-candidate told of a later term": at("raft/node", "this.#sendVote(message, false);"),
+  "stale candidate told of a later term": at("raft/node", "this.#sendVote(message, false);"),
   "leader steps down without a quorum": at("raft/node", 'this.#member.warn("stepping down because'),
   "leader steps down at the server's request": at("raft/node", "this.#follow(none);\n    }\n    leaderExited"),
   "campaign after a leadership transfer": at("raft/node", 'this.#campaign("transfer");'),
