@@ -214,7 +214,7 @@ export class RemotePeer {
     }
     if (kind === "heartbeat") this.#resendProposalsIfDue();
     const accepted = kind === "proposal" ? this.#proposalFilter.accept(message) : message;
-    if (accepted !== null) this.#options.onMessage(accepted);
+    if (accepted !== null && this.#route.admits(accepted, path)) this.#options.onMessage(accepted);
   }
 
   /** Adopts the route's current path. Whatever was sent on the previous one may be lost. */
@@ -322,6 +322,7 @@ export class RemotePeer {
     } catch (error) {
       metrics.snapshotsNotSent.with(to).inc();
       this.#failed("post", "sendMsgSnap", message, error as Error);
+      if (message.kind === "snapshot") this.#route.snapshotFailed(message.term);
       handler.unreachable(id);
       throw error;
     } finally {

@@ -74,3 +74,26 @@ test("the leader chooses no relay for a follower that is down", () => {
   pair.cuts = ["12", "32", "42"];
   assert.deepEqual(pair.run(10_000), ["direct direct"]);
 });
+
+test("a follower whose snapshot has failed on the broken link counts again once it can make progress", () => {
+  const response = (term = 2) => message("heartbeatResponse", { from: 2n, to: 1n, term });
+  const afterFailure = (silentMs: number): Route => {
+    let now = 0;
+    const route = new Route({ silenceMs, candidates: () => [3n], nowMs: () => now });
+    route.heartbeatPaths();
+    now += silentMs;
+    route.heartbeatPaths();
+    route.snapshotFailed(2);
+    return route;
+  };
+  assert.ok(afterFailure(heartbeatMs).admits(response(), 3n), "the link works");
+  const stranded = afterFailure(2 * silenceMs);
+  assert.deepEqual([stranded.admits(response(), 3n), stranded.admits(response(3), 3n)], [false, true]);
+  for (const [progress, path] of [
+    [response(), null],
+    [message("acknowledgment", { from: 2n, to: 1n, term: 2 }), 3n],
+  ] as const) {
+    const route = afterFailure(2 * silenceMs);
+    assert.deepEqual([route.admits(progress, path), route.admits(response(), 3n)], [true, true]);
+  }
+});

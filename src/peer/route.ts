@@ -9,7 +9,7 @@
  *
  * Thread: main. Has no I/O or timers. Invariant: only heartbeats and their responses are sent on several paths.
  */
-import type { Heartbeat, HeartbeatResponse } from "../raft/index.js";
+import type { Heartbeat, HeartbeatResponse, Message } from "../raft/index.js";
 
 /** The ID of a relay, or null for the direct link. */
 export type Path = bigint | null;
@@ -35,6 +35,8 @@ export class Route {
   #unconfirmedMs = Infinity;
   #searchedMs = -Infinity;
   #owesDirectResponse = false;
+  /** The term in which a snapshot has failed on the broken link, or 0 if the peer has since shown progress. */
+  #strandedTerm = 0;
 
   constructor(options: RouteOptions) {
     this.#options = options;
@@ -85,6 +87,22 @@ export class Route {
       this.#isLinkBroken = false;
       this.#unconfirmedMs = Infinity;
     }
+  }
+
+  /** Must be called when a snapshot that this member has sent as the leader of `term` was not delivered. */
+  snapshotFailed(term: number): void {
+    if (this.#isLinkBroken) this.#strandedTerm = term;
+  }
+
+  /**
+   * Returns whether Raft should receive a message of the peer. Snapshots are not relayed, so a follower that needs one
+   * cannot help this leader commit. Its relayed responses would keep the leader from making way for another one.
+   */
+  admits(message: Message, path: Path): boolean {
+    if (this.#strandedTerm === 0) return true;
+    const isResponse = message.kind === "heartbeatResponse";
+    if (message.kind === "acknowledgment" || (isResponse && path === null)) this.#strandedTerm = 0;
+    return !isResponse || message.term !== this.#strandedTerm;
   }
 
   #workingRelays(): bigint[] {

@@ -222,9 +222,10 @@ export class SimulatedPeers implements PeerNetwork {
       return main.run(1, () => done(new Error("the histories may differ")));
     const decoded = this.#wire.roundTripSnapshot(message);
     if (decoded.kind !== "snapshot") fail(`a snapshot was decoded as ${decoded.kind}`);
-    const end = startTransfer<boolean>(this.#process, member.world.memberOf(message.to), (isDelivered) =>
-      done(isDelivered === true ? null : new Error("not delivered")),
-    );
+    const end = startTransfer<boolean>(this.#process, member.world.memberOf(message.to), (isDelivered) => {
+      if (isDelivered !== true) this.#links.get(message.to)?.snapshotFailed(message.term);
+      done(isDelivered === true ? null : new Error("not delivered"));
+    });
     member.world.network.sendSnapshot(member, decoded, file, end);
   }
 

@@ -45,7 +45,7 @@ export class RelayedLink {
     this.#followRoute();
   }
 
-  /** Handles a message that the peer has sent on `path`. Returns what Raft must receive, or null for a duplicate. */
+  /** Handles a message that the peer has sent on `path`. Returns what Raft must receive, or null for nothing. */
   accept(message: Message, path: Path): Message | null {
     const { kind } = message;
     if (kind === "proposal") return this.#filter.accept(message);
@@ -56,7 +56,11 @@ export class RelayedLink {
       this.#sender.noteHeartbeat(message, this.#process.clock.nowMs());
       this.#resendIfDue();
     }
-    return message;
+    return this.#route.admits(message, path) ? message : null;
+  }
+
+  snapshotFailed(term: number): void {
+    this.#route.snapshotFailed(term);
   }
 
   #followRoute(): void {
