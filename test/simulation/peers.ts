@@ -93,7 +93,10 @@ export class SimulatedPeers implements PeerNetwork {
     const { member } = this.#process;
     const { checker, faultCounts } = member.world;
     checker.sent(member, message);
-    if (this.#fits(message.kind, message.to)) this.#queued.push(message);
+    const isProbe = message.kind === "heartbeat" || message.kind === "heartbeatResponse";
+    // These may take several paths, and `transmitIfRoom` checks each.
+    if ((isProbe && member.world.scenario.relays === true) || this.#fits(message.kind, message.to))
+      this.#queued.push(message);
     else faultCounts.note("message dropped for lack of room");
   }
 
@@ -108,9 +111,9 @@ export class SimulatedPeers implements PeerNetwork {
     return false;
   }
 
-  #fits(kind: Message["kind"], id: bigint): boolean {
+  #fits(kind: Message["kind"], id: bigint, path = this.#pathTo(id)): boolean {
     const { member } = this.#process;
-    const congestion = member.world.network.congestionOf(member, this.#pathTo(id) ?? id);
+    const congestion = member.world.network.congestionOf(member, path ?? id);
     if (congestion === null) return true;
     if (kind !== "append") return !congestion.dropsOthers;
     return this.#queued.filter((each) => each.kind === "append" && each.to === id).length < congestion.appendsMax;
@@ -135,6 +138,11 @@ export class SimulatedPeers implements PeerNetwork {
     const link = this.#linkTo(message.to);
     if (link === undefined) this.transmit(message, null);
     else link.send(message);
+  }
+
+  transmitIfRoom(message: Message, path: Path): void {
+    if (this.#fits(message.kind, message.to, path)) this.transmit(message, path);
+    else this.#process.member.world.faultCounts.note("message dropped for lack of room");
   }
 
   transmit(message: Message, path: Path): void {

@@ -35,9 +35,9 @@ export class RelayedLink {
     const { member, peers, clock } = this.#process;
     if (message.kind === "heartbeat") {
       const paths = this.#route.heartbeatPaths();
-      for (const path of paths) peers.transmit(this.#filter.confirmIn(message, this.#route.isLinkBroken), path);
+      for (const path of paths) peers.transmitIfRoom(this.#filter.confirmIn(message, this.#route.isLinkBroken), path);
     } else if (message.kind === "heartbeatResponse") {
-      for (const path of this.#route.responsePaths()) peers.transmit(message, path);
+      for (const path of this.#route.responsePaths()) peers.transmitIfRoom(message, path);
     } else {
       const isOwnProposal = message.kind === "proposal" && message.from === member.id;
       peers.transmit(isOwnProposal ? this.#sender.number(message, clock.nowMs()) : message, this.path);
