@@ -7,11 +7,11 @@ import type { FromApply, StateSample } from "../../src/apply/index.js";
 import { EntryType, type EntryBatch } from "../../src/platform/base/index.js";
 import { lastIndexOf, type Append, type Message } from "../../src/raft/index.js";
 import { compareSamples } from "../../src/server/index.js";
-import { attributesIn, type Member } from "../../src/state/membership/index.js";
+import { attributesIn, readConfChange, type Member } from "../../src/state/membership/index.js";
 import type { LogDisk } from "./log-disk.js";
 import { durabilityViolation } from "./message-durability.js";
 import { Oracle } from "./oracle.js";
-import { emptyConfState, type ConfState, type HardState } from "../../src/proto/index.js";
+import { ConfChangeType, emptyConfState, type ConfState, type HardState } from "../../src/proto/index.js";
 
 /** An invariant was violated, or a member failed in a way that no injected fault explains. */
 export class SimulationFailure extends Error {
@@ -96,6 +96,8 @@ export class Checker {
   vacancyIndex = 0;
   /** The removals that name a successor, since the last change that concerned another member. */
   #vacancies: { readonly index: number; readonly successorId: bigint }[] = [];
+  /** The last committed change other than a removal. */
+  #lastNamed = { index: 0, id: 0n };
   /** The index of the last change, and the member that it concerns, if any. */
   lastChange = { index: 0, nodeId: 0n };
   /** Called when a ConfChangeV2 is first written to any member's log. */
@@ -250,10 +252,18 @@ export class Checker {
     this.committed(index, term);
     this.#committed.push({ term, commitTerm: Math.max(term, member.term), digest });
     this.#observedCommit = Math.max(this.#observedCommit, index);
+    const change = type === EntryType.ConfChange ? readConfChange(data) : null;
+    if (change !== null && change.type !== ConfChangeType.RemoveNode) this.#lastNamed = { index, id: change.nodeId };
     if (type !== EntryType.Normal || data.length === 0) return;
     if (this.#requests.has(digest)) this.#fail("a proposal is committed once", `entry ${index} repeats an earlier one`);
     this.#requests.add(digest);
-    this.oracle.apply(index, data);
+    this.oracle.apply(index, data, () => this.#memberIds());
+  }
+
+  /** Returns the members after all committed entries. An addition that no member has applied yet counts as accepted. */
+  #memberIds(): bigint[] {
+    const { index, id } = this.#lastNamed;
+    return [...this.membership.map((member) => member.id), ...(index > this.lastChange.index ? [id] : [])];
   }
 
   #quorumHolds(index: number, term: number, type: EntryType): boolean {

@@ -125,13 +125,15 @@ export class Oracle {
   /** Called for each entry that raises an alarm. */
   alarmRaised: (alarm: AlarmRequest) => void = () => {};
   readonly #quotas = new Map<string, Quota>();
+  readonly #limitedPrefixes = new Set<string>();
   readonly #fields = new RaftRequestFields();
 
-  /** Applies the next committed entry. */
-  apply(index: number, data: Uint8Array): void {
+  /** Applies the next committed entry. `memberIds` returns the members at that entry. */
+  apply(index: number, data: Uint8Array, memberIds: () => readonly bigint[]): void {
     this.#fields.read(data, 0, data.length);
     const { field, start, end } = this.#fields;
-    if (field === RequestField.TenantChange) return this.#changeTenants(decodeTenantChangeRequest(data, start, end));
+    if (field === RequestField.TenantChange)
+      return this.#changeTenants(decodeTenantChangeRequest(data, start, end), memberIds());
     const request = decodeInternalRaftRequest(data, 0, data.length);
     if (request.clusterVersionSet !== undefined)
       this.storesLeaseCheckpoints = !/^3\.[0-5]\./.test(request.clusterVersionSet.ver);
@@ -274,7 +276,11 @@ export class Oracle {
     return `txn(${succeeded}:${parts.join()})`;
   }
 
-  #changeTenants({ setting, remove }: TenantChangeRequest): void {
+  #changeTenants({ setting, remove, members: confirmedIds }: TenantChangeRequest, memberIds: readonly bigint[]): void {
+    // The first setting needs the confirmation of every member, including one that was added after it was proposed.
+    if (this.#quotas.size + this.#limitedPrefixes.size === 0 && memberIds.some((id) => !confirmedIds.includes(id)))
+      return;
+    if (setting?.rate !== undefined) this.#limitedPrefixes[remove ? "delete" : "add"](textOf(setting.rate.prefix));
     if (setting?.quota === undefined) return;
     const { prefix, keys, bytes } = setting.quota;
     if (remove) this.#quotas.delete(textOf(prefix));
