@@ -160,7 +160,9 @@ const episodes: Readonly<Record<string, Episode>> = {
     // Undetectable: an empty sole founder is a new cluster. So are two of three, unless they wait for their peers.
     old.stop();
     if (others.length === 0) return;
-    if (random.oneIn(2)) operator.empty(old);
+    // Undetectable: an empty founder whose settings, from before the cluster grew, name no peer.
+    const namesPeer = others.some(({ url }) => old.flags.some((flag) => flag.includes(url)));
+    if (random.oneIn(2) && namesPeer) operator.empty(old);
     old.start();
     await site.run(lingerMs);
     await operator.settle("the number of voters is the operator's choice");
