@@ -268,7 +268,7 @@ export class World {
     await this.expectWrites("liveness: a new write succeeds", () => true);
     await this.#checkLeasesExpire();
     await this.expect("liveness: watchers see everything", catchUpMs, () => this.watchClients.done);
-    await this.expect("liveness: members converge", convergeMs, () => this.#converged());
+    await this.expect("liveness: members converge", convergeMs + this.#replayMs(), () => this.#converged());
     await this.expect("equal state", catchUpMs, () => this.#areEqual());
     await this.#checkKeys();
     await this.#checkStableLeader();
@@ -385,6 +385,12 @@ export class World {
     const { committedIndex } = this.checker;
     const behind = (member: SimulatedMember): number => committedIndex - (member.process?.appliedIndex ?? 0);
     return Math.max(0, ...this.members.filter((member) => this.isActive(member)).map(behind));
+  }
+
+  /** Returns the time for the backlog if the window holds one append. Each entry may then take two round trips. */
+  #replayMs(): number {
+    const { limits, weather } = this.scenario;
+    return limits.windowAppendsMax === 1 ? this.#backlog() * 4 * weather.delayMs : 0;
   }
 
   #writeAt(at: SimulatedMember, done: (success: boolean) => void): void {
