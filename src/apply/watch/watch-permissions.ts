@@ -71,7 +71,7 @@ export class WatchPermissions {
     }
   }
 
-  /** Ends the watchers that the stream's user may not read. Returns false if those rights have changed meanwhile. */
+  /** Ends the watchers that the stream's user may not read. Returns false if those rights change during the check. */
   *#check(stream: WatchStream): Generator<void, boolean, void> {
     const { auth, watchers, denied } = this.#options;
     const [rights, text, before] = [auth.rightsOf(stream.user), this.#readableText(stream), stream.checkedRights];

@@ -96,9 +96,9 @@ const isInGrace = ({ config, elapsedMs }: StartFacts): boolean =>
  * before this process listened.
  */
 function yieldsTo(facts: StartFacts, { peer, members, clusterId, configuredId, hasQuorum }: PeerView): boolean {
-  // `objectionTo` can judge a peer that serves only if it knows who responds at the URLs of this process.
-  const isJudged = hasQuorum === true && facts.responses.has(urlsOf(facts.self));
-  if (configuredId !== configuredIdOf(facts) || clusterId === configuredId || isJudged) return false;
+  // `objectionTo` can check a peer that serves only if it knows who responds at the URLs of this process.
+  const isChecked = hasQuorum === true && facts.responses.has(urlsOf(facts.self));
+  if (configuredId !== configuredIdOf(facts) || clusterId === configuredId || isChecked) return false;
   const goesFirst = members.length > 0 || urlsOf(peer) < urlsOf(facts.self);
   return goesFirst ? facts.elapsedMs < facts.config.electionTimeout : isInGrace(facts);
 }
