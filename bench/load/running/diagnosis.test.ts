@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { defaultSettings } from "../../../src/tools/tuning/index.js";
 import type { Histogram } from "../metrics.js";
 import type { MemberReading } from "./monitor.js";
 import { roomOf } from "./space.js";
@@ -43,7 +44,7 @@ const reading = (host: string, overrides: Partial<MemberReading>): MemberReading
 
 test("evaluates each budget on the slowest member, and omits those without measurements", () => {
   const slow = reading("b", { commits: uniformHistogram(10, 0.05), roundTrips: uniformHistogram(0, 0) });
-  const budgets = budgetsOf([reading("a", { roundTrips: uniformHistogram(0, 0) }), slow], Number.NaN);
+  const budgets = budgetsOf([reading("a", { roundTrips: uniformHistogram(0, 0) }), slow], Number.NaN, null);
   assert.deepEqual(
     budgets.map(({ what, met }) => [what.split(",")[0], met]),
     [
@@ -51,6 +52,18 @@ test("evaluates each budget on the slowest member, and omits those without measu
       ["leader changes during the load", true],
     ],
   );
+});
+
+test("limits round trips to the members' heartbeat interval, and assumes the default if that is unknown", () => {
+  const far = [reading("a", { roundTrips: uniformHistogram(3, 0.3) })];
+  const budgets = [{ ...defaultSettings, "heartbeat-interval": 500 }, null].map((settings) => {
+    const { max, met, isAssumed } = budgetsOf(far, Number.NaN, settings).find(({ what }) => what.startsWith("peer"))!;
+    return { max, met, isAssumed };
+  });
+  assert.deepEqual(budgets, [
+    { max: 500, met: true, isAssumed: false },
+    { max: 100, met: false, isAssumed: true },
+  ]);
 });
 
 test("attributes the latency of a single put to a quorum's disks, the network or the CPU", () => {

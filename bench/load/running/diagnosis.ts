@@ -1,6 +1,7 @@
 /**
  * Interprets the results for an existing cluster: which latency budgets its machines meet, and where the bottleneck is.
  */
+import { defaultSettings, type RaftSettings } from "../../../src/tools/tuning/index.js";
 import { meanMs, quantile, type Histogram } from "../metrics.js";
 import { leaderChangesOf, type MemberReading } from "./monitor.js";
 
@@ -10,6 +11,8 @@ export interface Budget {
   readonly max: number;
   readonly unit: "ms" | "";
   readonly met: boolean;
+  /** Whether `max` is the default of a setting whose real value is unknown. */
+  readonly isAssumed?: boolean;
 }
 
 const worstMs = (readings: readonly MemberReading[], pick: (reading: MemberReading) => Histogram): number =>
@@ -17,9 +20,13 @@ const worstMs = (readings: readonly MemberReading[], pick: (reading: MemberReadi
 
 /**
  * Evaluates the latency budgets. The first is a disk requirement in etcd's documentation. Round trips must be
- * shorter than the default --heartbeat-interval, and etcd logs a request that takes over 100 ms as slow.
+ * shorter than the --heartbeat-interval, and etcd logs a request that takes over 100 ms as slow.
  */
-export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number): Budget[] {
+export function budgetsOf(
+  readings: readonly MemberReading[],
+  putP99Ms: number,
+  settings: RaftSettings | null,
+): Budget[] {
   const budget = (what: string, value: number, max: number, unit: Budget["unit"] = "ms"): Budget[] =>
     Number.isFinite(value) ? [{ what, value, max, unit, met: value <= max }] : [];
   const changes = leaderChangesOf(readings);
@@ -32,8 +39,8 @@ export function budgetsOf(readings: readonly MemberReading[], putP99Ms: number):
     ...budget(
       "peer round trip, p99 of the slowest member",
       worstMs(readings, ({ roundTrips }) => roundTrips),
-      100,
-    ),
+      (settings ?? defaultSettings)["heartbeat-interval"],
+    ).map((each) => ({ ...each, isAssumed: settings === null })),
     ...budget("put latency at 2,000 per second, p99", putP99Ms, 100),
     ...budget("leader changes during the load", changes, 0, ""),
   ];

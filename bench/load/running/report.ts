@@ -46,10 +46,10 @@ export function syncRows({ syncs }: Run): Rows {
 }
 
 export function budgetRows({ budgets }: Run): Rows {
-  const rows = budgets.map(({ what, value, max, unit, met }) => [
+  const rows = budgets.map(({ what, value, max, unit, met, isAssumed }) => [
     what,
     `${formatNumber(value, unit === "" ? 0 : 1)} ${unit}`.trim(),
-    `${max} ${unit}`.trim(),
+    `${max} ${unit}${isAssumed ? " (assumed)" : ""}`.trim(),
     met ? "met" : "not met",
   ]);
   return [["budget", "measured", "limit", "status"], ...rows];

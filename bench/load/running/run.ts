@@ -25,7 +25,7 @@ export function summarizeRun(
   const readings = measured.flatMap((each) => each.readings);
   const syncs = members.map(({ name }) => summarizeSyncs(name, readings));
   const slowDisks = syncs.filter(({ verdict }) => verdict === "slow").length;
-  const budgets = budgetsOf(readings, offered ? latencyOf(offered.result.latency!).p99 : Number.NaN);
+  const budgets = budgetsOf(readings, offered ? latencyOf(offered.result.latency!).p99 : Number.NaN, survey.settings);
   const failed = measured.reduce((sum, { result }) => sum + result.failed, 0);
   budgets.unshift({ what: "members with a slow disk", value: slowDisks, max: 0, unit: "", met: slowDisks === 0 });
   budgets.push({ what: "failed requests", value: failed, max: 0, unit: "", met: failed === 0 });
