@@ -49,6 +49,8 @@ export interface Calls {
     warnings: string[];
   };
   compact(request: { revision: number }): object;
+  /** Takes the request of a compaction whose response was lost. */
+  compactOutcome(request: { revision: number }): { isApplied: boolean };
 }
 
 export type RequestOf<Name extends keyof Calls> = Parameters<Calls[Name]>[0];

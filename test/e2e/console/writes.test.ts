@@ -164,6 +164,24 @@ async function checkWrites(t: TestContext, etcd: string): Promise<void> {
     assert.equal((await running.call("outcome", { key: "lost", expected: revision })).state, "applied");
   });
 
+  await t.test("the page finds out whether a compaction without a response was applied", async () => {
+    const revision = await client.put("compacted", "");
+    await show(page, "overview");
+    await press(page, "Compact history…");
+    await intercept("compact", (route) => route.abort());
+    await press(page, "Compact");
+    await see(page, "The history has not been compacted so far.");
+    await page.route("**/api/compactOutcome", (route) => route.abort());
+    const sent = page.waitForEvent("requestfailed", (request) => request.url().endsWith("/compact"));
+    await loseResponse("compact");
+    await press(page, "Compact");
+    await sent;
+    await see(page, "The write may or may not have been applied.");
+    await page.unroute("**/api/compactOutcome");
+    await see(page, `Compacted the history before revision ${revision}.`);
+    await closed();
+  });
+
   await t.test("Cancel during a save waits for its outcome", async () => {
     await client.put("slow", "first");
     await edit("slow", "second");

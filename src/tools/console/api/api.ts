@@ -9,7 +9,7 @@ import type { Fields } from "./fields.js";
 import { children, search, sizes } from "./keys.js";
 import { lease, leases } from "./leases.js";
 import { Monitor } from "./monitor.js";
-import { outcome } from "./outcome.js";
+import { compactOutcome, outcome } from "./outcome.js";
 import { revertPrefix } from "./revert-prefix.js";
 import { diff, history, source, value } from "./values.js";
 import { compact, countPrefix, deleteKey, deletePrefix, put, revert, revision } from "./writes.js";
@@ -33,6 +33,7 @@ const reads = tableOf({
   revision,
   countPrefix,
   outcome,
+  compactOutcome,
 });
 const writes = tableOf({ put, revert, delete: deleteKey, deletePrefix, revertPrefix, compact });
 

@@ -1,6 +1,6 @@
-/** Finds out what became of a write to one key, after its response was lost. */
+/** Finds out what became of a write to one key or of a compaction, after its response was lost. */
 import { CompactedError } from "../../../client/library/index.js";
-import type { Outcome } from "../protocol.js";
+import type { Outcome, ResponseOf } from "../protocol.js";
 import type { Context } from "./connection.js";
 import type { Fields } from "./fields.js";
 import { valueOfPut } from "./writes.js";
@@ -33,4 +33,18 @@ export async function outcome({ values, read }: Context, fields: Fields): Promis
     if (!(error instanceof CompactedError)) throw error;
   }
   return { state: "unknown", revision };
+}
+
+/** A compaction has been applied if the revision before it can no longer be read. */
+export async function compactOutcome({ values, read }: Context, fields: Fields): Promise<ResponseOf<"compactOutcome">> {
+  const revision = fields.integer("revision", 1) - 1;
+  // There is no history before the first revision.
+  if (revision === 0) return { isApplied: true };
+  try {
+    await values.keys({ signal: read.signal, end: "\x01", limit: 1, revision }).toArray();
+    return { isApplied: false };
+  } catch (error) {
+    if (error instanceof CompactedError) return { isApplied: true };
+    throw error;
+  }
 }
