@@ -104,8 +104,18 @@ async function checkWrites(t: TestContext, etcd: string): Promise<void> {
       await dialog.getByLabel("Revision").fill(revision!);
       await press(page, "Preview");
       await dialog.getByRole("button", { name: "Revert 1 key" }).waitFor();
-      if (isLost) await loseResponse("revertPrefix");
+      if (isLost) {
+        // The newest route comes first, so this one fails the previews that follow the revert.
+        await page.route("**/api/revertPrefix", (route) => route.abort());
+        await loseResponse("revertPrefix");
+      }
       await press(page, "Revert 1 key");
+      if (isLost) {
+        await see(page, "The console does not respond.");
+        assert.doesNotMatch(await dialog.innerText(), /The preview shows/);
+        await page.unroute("**/api/revertPrefix");
+        await see(page, "The preview shows what remains to be done.");
+      }
       await see(page, isLost ? "Revert 0 keys" : "Reverted 1 key.");
       await press(page, "Close");
       assert.equal(await stored("gone/key"), "value");

@@ -1,11 +1,12 @@
 /** Reverts a prefix to a revision. It previews first, and overwrites nothing that was written after the preview. */
-import { useState } from "preact/hooks";
-import type { ResponseOf } from "../../protocol.js";
+import { useEffect, useState } from "preact/hooks";
+import type { RequestOf, ResponseOf } from "../../protocol.js";
 import { call, isOutcomeUnknown, write } from "../api.js";
 import { counted, keyText, numberText } from "../format.js";
-import { useAction, useShared } from "../state.js";
+import { useAction, useCall, useShared } from "../state.js";
 import { Dialog } from "../ui/dialog.js";
-import { Facts, Notice } from "../ui/parts.js";
+import { ErrorNotice, Facts, Notice } from "../ui/parts.js";
+import { outcomePollMs } from "./lost-response.js";
 
 type Result = ResponseOf<"revertPrefix">;
 
@@ -18,6 +19,15 @@ const reasons = {
 
 const writesOf = ({ created, changed, deleted }: Result): number => created + changed + deleted;
 
+/** Repeats the preview until it succeeds, after the response to a revert was lost. */
+function LostRevert({ request, onLoad }: { request: RequestOf<"revertPrefix">; onLoad: (result: Result) => void }) {
+  const { data, error } = useCall("revertPrefix", request, outcomePollMs);
+  useEffect(() => {
+    if (data !== undefined) onLoad(data);
+  }, [data]);
+  return <ErrorNotice error={error} />;
+}
+
 export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClose: () => void }) {
   const { refresh } = useShared();
   const action = useAction();
@@ -25,10 +35,11 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
   const [previewed, setPreviewed] = useState<{ input: object; result: Result }>();
   const [applied, setApplied] = useState<Result>();
   const [confirmed, setConfirmed] = useState<Result>();
-  const [lostAt, setLostAt] = useState<number>();
+  const [lost, setLost] = useState<{ input: object; undoRevision: number }>();
   const request = { ...input, prefix, revision: Number(input.revision) };
   const preview = previewed?.input === input ? previewed.result : undefined;
   const isConfirmed = confirmed === preview;
+  const isFindingOut = lost?.input === input && preview === undefined;
 
   if (applied !== undefined) {
     const summary = `Reverted ${counted(writesOf(applied), "key")}.`;
@@ -53,13 +64,12 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
     } catch (error) {
       setPreviewed(undefined);
       if (!isOutcomeUnknown(error)) throw error;
-      setLostAt(preview!.revision);
-      await load();
+      setLost({ input, undoRevision: preview!.revision });
     }
   };
   const confirm =
     preview === undefined
-      ? { label: "Preview", action, isRead: true, body: load }
+      ? { label: "Preview", action, isRead: true, body: isFindingOut ? undefined : load }
       : {
           label: `Revert ${counted(writesOf(preview), "key")}`,
           action,
@@ -97,11 +107,14 @@ export function RevertPrefixDialog({ prefix, onClose }: { prefix: string; onClos
         />
         Include keys with leases, such as locks
       </label>
-      {lostAt !== undefined && (
+      {lost !== undefined && (
         <Notice tone="bad" title="The response was lost, so the revert may have been applied in whole or in part.">
-          The preview shows what remains to be done. To undo the revert, revert to revision <strong>{lostAt}</strong>.
+          {isFindingOut && "The page finds out as soon as the console and the cluster respond. "}
+          {lost.input === input && preview && "The preview shows what remains to be done. "}
+          To undo the revert, revert to revision <strong>{lost.undoRevision}</strong>.
         </Notice>
       )}
+      {isFindingOut && <LostRevert request={request} onLoad={(result) => setPreviewed({ input, result })} />}
       {preview && (
         <>
           <Facts
