@@ -190,6 +190,12 @@ testWithBoth("the overview has members, findings and measurements", async (t, { 
   await until(async () => (await api.call("overview", {})).members.length === 2, "the new member");
 });
 
+test("the overview's latency budget is the members' heartbeat interval", async (t) => {
+  const { env } = await startCluster(t, { flags: ["--heartbeat-interval=500", "--election-timeout=5000"] });
+  const api = await RunningConsole.start(t, env);
+  assert.equal((await api.call("overview", {})).budgets.latencyMs, 500);
+});
+
 test("the overview has the age of the backup, and compares hashes only on request", async (t) => {
   const directory = await temporaryDir();
   const startMs = Date.now() - 1000;
