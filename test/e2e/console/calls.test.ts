@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import type { TestContext } from "node:test";
 import { bytes } from "../../../src/client/library/index.js";
 import type { ChangeBatch, RequestOf } from "../../../src/tools/console/index.js";
-import { temporaryDir, test, testWithBoth, until } from "../../support/index.js";
+import { ourBinaries, temporaryDir, test, testWithBoth, until } from "../../support/index.js";
 import { RunningConsole, startCluster } from "./harness.js";
 import { objects, putMany, secretKey } from "./kubernetes-store.js";
 
@@ -55,6 +55,19 @@ testWithBoth("the tree, sizes and search cover every key, in bounded pages", asy
   await putMany(client, 1500, (serial) => [`/many/${serial}`, Buffer.alloc(serial === "01400" ? 999 : 1)]);
   assert.equal((await api.call("sizes", { prefix: "/many/" })).children[0]?.name, "/many/01400");
   assert.equal((await api.call("sizes", { prefix: "" })).largestKeys[0]?.name, "/many/01400");
+  await client.put("/many/01400", "done");
+  const many = await api.call("sizes", { prefix: "/many/" });
+  // etcd does not report the sizes of old revisions, so they are part of the remainder.
+  const isOurs = etcd === ourBinaries.etcd;
+  const oldBytes = isOurs ? "/many/01400".length + 999 : 0;
+  assert.deepEqual(
+    [many.hasHistory, many.total.oldBytes, many.children[0]?.name, many.children[0]?.oldBytes],
+    [isOurs, oldBytes, "/many/01400", oldBytes],
+  );
+  const remainder = new RegExp(
+    `^The database has .+B in use\\. The remaining .+B are other keys, ${isOurs ? "" : "old revisions, "}leases,`,
+  );
+  await until(async () => remainder.test((await api.call("sizes", { prefix: "/many/" })).remainder), "the remainder");
   for (const [text, count] of [
     ["/app/jobs", 451],
     ["JOBS/0044", 10],

@@ -91,6 +91,11 @@ test("a few large revisions that fill the database", async (t) => {
   for (let i = 0; i < 45; i++) await putLarge(member, "/hot/key");
   await expectFinding([endpointsOf(member)], "missing-compaction", /old revisions occupy 4\.4 MB/);
   await expectFinding([endpointsOf(member)], "large-prefixes", /^\/hot\/: 100 kB in 1 key, and 4\.4 MB/);
+  await expectFinding(
+    [endpointsOf(member)],
+    "large-prefixes",
+    /^the key \/hot\/key: 100 kB, and 4\.4 MB of old revisions\nall keys: .*\. The database has 4\.\d MB in use\. The remaining [\d.]+ kB are leases, users and overhead\.$/m,
+  );
 });
 
 test("doctor prints the findings that docs/doctor.md shows", async (t) => {

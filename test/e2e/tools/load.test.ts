@@ -61,7 +61,7 @@ test("among 50 clients of two members, those that list, write and leak the most 
     /\(app40\) .* requests\/s/,
     /^\/app\/pods\/ .* keys scanned\/s/m,
     /^\/app\/events\/ .* written\/s/m,
-    /^\/app\/events\/x .* written\/s/m,
+    /^HEAVIEST KEYS +LAST MINUTE +SHARE\n(.+\n)*\/app\/events\/x .* written\/s +(9\d|100)%/m,
   );
   const { stdout } = await runOwnEtcdctl(["doctor", endpointsOf(cluster.members[0]!)]);
   assert.match(stdout, /written\/s .*\(app21\)[^]*keys scanned\/s .*\(app7\)[^]*leases held .*\(app33\)/);
