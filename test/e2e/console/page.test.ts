@@ -343,6 +343,8 @@ const keyCount = isLongRun() ? 1_000_000 : 5000;
 test(`a prefix with ${keyCount} direct children keeps the page small`, async (t) => {
   const { client, env } = await startCluster(t);
   await putMany(client, keyCount, (serial) => [`flat/${serial}`, Buffer.from(serial)]);
+  const largest = "4000".padStart(Math.max(5, String(keyCount - 1).length), "0");
+  for (const size of [3000, 2000]) await client.put(`flat/${largest}`, "v".repeat(size));
   const page = await openPage(t, (await RunningConsole.start(t, env)).link);
   await see(page, "Leader");
   await page.evaluate(`window.longestTask = 0; new PerformanceObserver((list) => {
@@ -356,6 +358,9 @@ test(`a prefix with ${keyCount} direct children keeps the page small`, async (t)
   const row = (i: number) => page.getByRole("treeitem", { name: new RegExp(`^0*${i} `) });
   await timed("first rows", () => show(page, "keys?prefix=flat/").then(() => row(0).waitFor()));
   await timed("sizes", () => page.locator(".facts").getByText(keyCount.toLocaleString("en-US")).waitFor());
+  const firstRow = page.getByLabel("Largest children").locator("tbody tr").first();
+  assert.match(await firstRow.innerText(), new RegExp(`^\\s*${largest}\\s+1\\s+2\\.01 kB\\s+3\\.0\\d kB\\s`));
+  await see(page, /^The database has .+B in use/);
   await timed("five more pages", async () => {
     for (let loaded = 200; loaded <= 1000; loaded += 200) {
       await page.getByRole("tree").press("End");

@@ -52,6 +52,22 @@ async function checkWrites(t: TestContext, etcd: string): Promise<void> {
     assert.equal(await stored("enter/key"), "new");
   });
 
+  await t.test("a double click on Create does not confirm an overwrite", async () => {
+    await client.put("click/key", "old");
+    await show(page, "keys?prefix=click/");
+    await press(page, "New key");
+    await dialog.getByLabel("Key").fill("click/key");
+    await press(page, "Create");
+    // In the worst case, the conflict arrives between the clicks, and the second one hits the new button.
+    await dialog.locator(".added").getByText("old").waitFor();
+    await dialog.getByRole("button", { name: "Overwrite" }).hover();
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+    await press(page, "Cancel");
+    await closed();
+    assert.equal(await stored("click/key"), "old");
+  });
+
   await t.test("Edit says that the value is newer than the page, and a conflict that the lease is gone", async () => {
     const lease = await client.leases.grant(600);
     await client.put("leased", "first", { lease: lease.id });
