@@ -8,6 +8,7 @@ import {
   base64,
   callAt,
   canMockLimits,
+  etcdBinaries,
   longTimeoutFlags,
   Member,
   optionsWithFixedIds,
@@ -22,6 +23,7 @@ import {
   type MemberOptions,
   type Restriction,
 } from "../support/index.js";
+import { filesOf, Site } from "./data-dir/harness.js";
 
 /** Starts a member with the options that `prepare` returns for a new directory. */
 async function launch(
@@ -159,9 +161,20 @@ test("a limit on reserved memory", async (t) => {
     await snapshot(member);
   });
 
+  const tightLimit = ["prlimit", `--data=${startBytes + (100 << 20)}`];
   await t.test("that leaves no room for later threads is named before anything is written", (t) =>
-    assertExplained(t, () => ["prlimit", `--data=${startBytes + (100 << 20)}`], "LimitDATA"),
+    assertExplained(t, () => tightLimit, "LimitDATA"),
   );
+
+  await t.test("that leaves no room for later threads keeps etcd's data directory unconverted", async (t) => {
+    const cache = await etcdBinaries();
+    if (cache.kind !== "ready") return t.skip(cache.reason);
+    const site = await Site.create(t);
+    await site.fill([cache.binaries.etcd]);
+    const before = filesOf(site);
+    assert.match(await site.startAndFail([...tightLimit, ...ourCommand()]), /LimitDATA/);
+    assert.deepEqual(filesOf(site), before);
+  });
 });
 
 test("a member warns of a CPU limit below the minimum", { skip: !canMockLimits() }, async (t) => {

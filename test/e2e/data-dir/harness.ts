@@ -1,6 +1,7 @@
 /** Test harness that manages a single member's directories and runs etcd-ts or etcd servers and tools on them. */
 import assert from "node:assert/strict";
-import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createHash } from "node:crypto";
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 import { gunzipSync } from "node:zlib";
@@ -175,6 +176,16 @@ export class Site {
     }
     return JSON.parse(readFileSync(join(fixture, "expected.json"), "utf8")) as Summary;
   }
+}
+
+/** Returns the name and hash of every file. */
+export function filesOf({ root }: Site): string[] {
+  const names = readdirSync(root, { recursive: true, encoding: "utf8" }).toSorted();
+  const hashOf = (name: string): string =>
+    createHash("sha1")
+      .update(readFileSync(join(root, name)))
+      .digest("hex");
+  return names.filter((name) => statSync(join(root, name)).isFile()).map((name) => `${name} ${hashOf(name)}`);
 }
 
 export async function readAndKill(member: Member): Promise<Summary> {

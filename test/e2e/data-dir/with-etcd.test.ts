@@ -1,7 +1,6 @@
 /** Tests etcd 3.4 to 3.7 and etcd-ts on each other's data directories. */
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
-import { copyFileSync, existsSync, readdirSync, readFileSync, renameSync, statSync } from "node:fs";
+import { copyFileSync, existsSync, readdirSync, readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import {
@@ -19,6 +18,7 @@ import {
   asMember,
   etcdctl,
   etcdutl,
+  filesOf,
   laggingDatabase,
   ours,
   putKeys,
@@ -38,16 +38,6 @@ function testWith(
     const release = await etcdRelease(version);
     return release.kind === "ready" ? body(t, release.binaries) : t.skip(release.reason);
   });
-}
-
-/** Returns the name and hash of every file. */
-function filesOf({ root }: Site): string[] {
-  const names = readdirSync(root, { recursive: true, encoding: "utf8" }).toSorted();
-  const hashOf = (name: string): string =>
-    createHash("sha1")
-      .update(readFileSync(join(root, name)))
-      .digest("hex");
-  return names.filter((name) => statSync(join(root, name)).isFile()).map((name) => `${name} ${hashOf(name)}`);
 }
 
 const clusterVersionIs = ({ port }: Member, version: string): Promise<void> =>
