@@ -103,7 +103,7 @@ export class AccessEvents implements AuthObserver, KeyObserver {
   *#copyAll(): Generator<void> {
     const { auth, leases } = this.#options;
     for (const change of auth.asChanges()) yield this.rightsChanged(change);
-    for (const { key, low, high } of leases.attached()) yield this.keyMoved(key, 0, key.length, low, high);
+    for (const { bytes, length, low, high } of leases.attached()) yield this.keyMoved(bytes, 0, length, low, high);
     this.#append(AccessEvent.Complete, 0, 0, noBytes, 0, 0);
     this.send();
   }

@@ -206,8 +206,7 @@ export class Checkpointer {
         for (const chunk of part) {
           const workMs = clock.now() - startedAt;
           if (chunk.length === 0 && workMs < sliceMs) continue;
-          await writer.add(chunk);
-          await this.#throttleCpu(workMs);
+          await Promise.all([writer.add(chunk), this.#throttleCpu(workMs)]);
           await this.#throttleDisk(writer);
           if (isObsolete()) return await writer.abandon();
           startedAt = clock.now();

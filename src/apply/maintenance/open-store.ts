@@ -1,7 +1,7 @@
 /**
  * Opens the store and the lease table at startup, from a key index checkpoint if one matches, or else from all records.
  */
-import { assert, fail, type Logger } from "../../platform/base/index.js";
+import { assert, fail, latin1Of, type Logger } from "../../platform/base/index.js";
 import { LeaseTable } from "../../state/lease/index.js";
 import type { Backend } from "../../storage/backend/index.js";
 import { IndexCheckpoint, MvccStore, type CheckpointFile, type MvccStoreOptions } from "../../storage/mvcc/index.js";
@@ -105,6 +105,9 @@ function verify(loaded: OpenedStore, built: OpenedStore): void {
 
 /** Returns one string per attached key and its lease, sorted. */
 function attachedTexts(leases: LeaseTable): string[] {
-  const keys = [...leases.attached()].map(({ key, low, high }) => `${Buffer.from(key).toString("hex")} ${high} ${low}`);
+  const keys = Array.from(
+    leases.attached(),
+    ({ bytes, length, low, high }) => `${latin1Of(bytes, 0, length)} ${high} ${low}`,
+  );
   return keys.toSorted();
 }

@@ -40,7 +40,7 @@ export class AttachedKeys {
   #end = 0;
   #count = 0;
   #keyBytes = 0;
-  /** Buffer for the key that is being visited. */
+  /** The buffer that `readAt` returns. */
   #key = new Uint8Array(0);
   readonly #walks = new Set<KeyWalk>();
   /**
@@ -154,6 +154,16 @@ export class AttachedKeys {
   keyAt(position: number): Uint8Array | null {
     return this.#slot[position] === none ? null : this.#names.copy(this.#address[position]!, this.#length[position]!);
   }
+  /** Like `keyAt` for a used position, but returns a buffer that starts with the key, and that the next call reuses. */
+  readAt(position: number): Uint8Array {
+    const length = this.#length[position]!;
+    if (length > this.#key.length) this.#key = new Uint8Array(2 * length);
+    this.#names.copyInto(this.#address[position]!, length, this.#key);
+    return this.#key;
+  }
+  lengthAt(position: number): number {
+    return this.#length[position]!;
+  }
   get positionCount(): number {
     return this.#end;
   }
@@ -170,10 +180,7 @@ export class AttachedKeys {
     const items = this.#counts[slot] === 1 ? [this.#first[slot]!] : yield* this.#sortedItems(slot);
     for (let i = 0; i < items.length; i++) {
       if (i > 0 && i % visitsMax === 0) yield;
-      const length = this.#length[items[i]!]!;
-      if (length > this.#key.length) this.#key = new Uint8Array(2 * length);
-      this.#names.copyInto(this.#address[items[i]!]!, length, this.#key);
-      visit(this.#key, length);
+      visit(this.readAt(items[i]!), this.lengthAt(items[i]!));
     }
   }
 

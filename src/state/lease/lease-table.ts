@@ -134,11 +134,13 @@ export class LeaseTable {
   }
 
   /** Yields every attached key with its lease ID. See `KeyLeases`. */
-  *attached(): Generator<{ key: Uint8Array; low: number; high: number }> {
+  *attached(): Generator<{ bytes: Uint8Array; length: number; low: number; high: number }> {
     for (let position = 0; position < this.positionCount; position++) {
-      const key = this.keyAt(position);
-      const slot = this.#keys.slotAt(position);
-      if (key !== null) yield { key, low: this.#ids.low[slot]!, high: this.#ids.high[slot]! };
+      const keys = this.#keys;
+      const slot = keys.slotAt(position);
+      if (slot === -1) continue;
+      const [low, high] = [this.#ids.low[slot]!, this.#ids.high[slot]!];
+      yield { bytes: keys.readAt(position), length: keys.lengthAt(position), low, high };
     }
   }
 

@@ -22,9 +22,10 @@ export interface KeyLeases {
   attached(): Iterable<AttachedKey>;
 }
 
-/** A key and its int64 lease ID, as two unsigned halves. */
+/** The key `bytes[0, length)`, valid until the next is requested, and its int64 lease ID as two unsigned halves. */
 interface AttachedKey {
-  readonly key: Uint8Array;
+  readonly bytes: Uint8Array;
+  readonly length: number;
   readonly low: number;
   readonly high: number;
 }

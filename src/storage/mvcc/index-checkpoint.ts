@@ -264,12 +264,12 @@ export class IndexCheckpoint implements CheckpointState {
 export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> {
   const chunk = new WordList();
   let keys = 0;
-  for (const { key, low, high } of keyLeases.attached()) {
+  for (const { bytes, length, low, high } of keyLeases.attached()) {
     const at = chunk.allocate(leaseWords);
     chunk.words[at] = low;
     chunk.words[at + 1] = high;
-    chunk.words[at + 2] = key.length;
-    chunk.addBytes(key, 0, key.length);
+    chunk.words[at + 2] = length;
+    chunk.addBytes(bytes, 0, length);
     if (++keys % stepKeys === 0) yield new Uint8Array(0);
     if (keys % attachedKeysPerChunk > 0) continue;
     yield chunk.written;

@@ -138,6 +138,13 @@ export class KeyArena {
     return common === length ? 0 : -1;
   }
 
+  /** Reads both ends of a key's block, and returns a meaningless number. See `KeyNodes.preload`. */
+  preload(ref: number, length: number): number {
+    const words = this.#words[ref >>> arenaChunkShift]!;
+    const at = ref & arenaUnitMask;
+    return words[at]! ^ words[at + (Math.max(0, length - 1) >>> 2)]!;
+  }
+
   /** Returns the length of the common prefix of two stored keys, up to `limit`. */
   commonLength(refA: number, refB: number, limit: number): number {
     const a = this.chunks[refA >>> arenaChunkShift]!;

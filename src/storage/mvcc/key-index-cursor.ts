@@ -137,9 +137,15 @@ export class KeyIndexCursor {
     return this.#done;
   }
 
-  /** Returns the next key's index record, whether or not the key exists at the revision. Returns 0 at the end. */
-  nextRecord(): number {
-    return this.#step();
+  /**
+   * Returns the next key's index record, whether or not the key exists at the revision. Returns 0 at the end. Set
+   * `preloads` if the caller reads many records and their keys.
+   */
+  nextRecord(preloads = false): number {
+    const leaf = this.#leaf;
+    const record = this.#step();
+    if (preloads && this.#leaf !== leaf) this.#parts.tree.nodes.preload(this.#leaf);
+    return record;
   }
 
   /**

@@ -113,6 +113,11 @@ export class GenerationTable {
     return counts;
   }
 
+  /** Reads each cache line of a record, and returns a meaningless number. See `KeyNodes.preload`. */
+  preload(id: number): number {
+    return this.#word(id, 0) ^ this.#word(id, recordWords - 1) ^ this.valueBytes(id);
+  }
+
   keyRef(id: number): number {
     return this.#word(id, keyRefAt);
   }

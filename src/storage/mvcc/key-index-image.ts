@@ -45,7 +45,7 @@ export function* imageOf(index: KeyIndexParts, atRevision: number): Generator<Ui
         cursor.pause();
         yield nothing;
       }
-      const record = cursor.nextRecord();
+      const record = cursor.nextRecord(true);
       if (record === 0) break;
       addKey(index, record, atRevision, chunk, blocks);
     }

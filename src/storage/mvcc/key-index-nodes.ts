@@ -42,6 +42,8 @@ export class KeyNodes {
   readonly #records: GenerationTable;
   /** True if the last `lowerBound` found its key exactly at the returned slot. */
   matched = false;
+  /** See `preload`. */
+  preloaded = 0;
 
   constructor(arena: KeyArena, records: GenerationTable) {
     this.#arena = arena;
@@ -138,6 +140,19 @@ export class KeyNodes {
   keyLength(node: number, slot: number, kind: NodeKind): number {
     if (kind === leafKind) return this.#records.keyLength(this.value(node, slot));
     return this.#words(node)[(node & slabChunkMask) + separatorLengthAt + slot]!;
+  }
+
+  /**
+   * Loads the records and keys of a leaf into the CPU cache. They are scattered in memory, and in these short loops the
+   * CPU waits for several at once. The result is stored only so that V8 keeps the reads.
+   */
+  preload(leaf: number): void {
+    const count = this.count(leaf);
+    let bits = 0;
+    for (let slot = 0; slot < count; slot++) bits ^= this.#records.preload(this.value(leaf, slot));
+    for (let slot = 0; slot < count; slot++)
+      bits ^= this.#arena.preload(this.keyRef(leaf, slot, leafKind), this.keyLength(leaf, slot, leafKind));
+    this.preloaded = bits & 1;
   }
 
   /** Returns the first slot whose key is ≥ `bytes[start, end)`, or the slot count if there is none. Sets `matched`. */
