@@ -3,8 +3,7 @@
 //! A reply that fits the windows is framed immediately. Otherwise its bytes are buffered in the call, and are framed
 //! round-robin with other calls, `out_bytes_max` at a time, as the socket and the windows allow.
 //!
-//! A reply is small if it fits in one frame. Small replies go first, and large ones are paced (`pacing.rs`) while they
-//! share the connection with another call.
+//! Small replies go first, and large ones are paced (`pacing.rs`) while they share the connection with another call.
 
 use super::connection::{Connection, Encoder};
 use crate::edge::batch::{ReplyRecord, call_kind, part_code, reply_kind};
@@ -21,6 +20,14 @@ const STATUS_TEXT_BYTES_MAX: usize = 12_000;
 const UNBLOCK_BYTES: usize = 64;
 /// Bytes of queued small replies after which a large reply gets one frame, so that it cannot starve.
 const SMALL_RUN_BYTES_MAX: usize = 64 << 10;
+
+/// Returns whether this many unsent bytes of a call count as a large reply, which is one that exceeds a frame.
+///
+/// The events of a watch never do. They keep arriving whatever the pace, and the pace of a client that is short of CPU
+/// time can be below their rate, so its watch would fall further and further behind.
+fn is_large(call: &Call, bytes: usize) -> bool {
+    bytes > PAYLOAD_BYTES_MAX && call.kind != MethodKind::Bidi
+}
 
 impl Connection {
     /// Handles a reply record from JavaScript for one of this connection's calls.
@@ -111,7 +118,7 @@ impl Connection {
     fn send_message(&mut self, id: u32, message: &[u8], context: &mut Context) {
         let total = (PREFIX_BYTES + message.len()) as i64;
         let out_max = context.limits.out_bytes_max;
-        let is_large = total > PAYLOAD_BYTES_MAX as i64;
+        let is_large = is_large(context.calls.at(id), total as usize);
         let has_space = self.out.remaining() < out_max
             && total <= out_max as i64
             && (!is_large || self.may_send_large());
@@ -163,10 +170,11 @@ impl Connection {
     /// Adds a call with pending bytes to the send queue.
     pub(super) fn queue(&mut self, id: u32, context: &mut Context) {
         let list_max = self.list_max();
-        let list = if context.calls.at(id).pending_bytes() <= PAYLOAD_BYTES_MAX {
-            &mut self.sending_small
-        } else {
+        let call = context.calls.at(id);
+        let list = if is_large(call, call.pending_bytes()) {
             &mut self.sending
+        } else {
+            &mut self.sending_small
         };
         if list.len() > list_max {
             list.retain(|&id| is_queued(id, context));

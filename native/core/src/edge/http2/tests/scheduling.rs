@@ -82,6 +82,16 @@ fn a_small_response_follows_at_most_one_budget_of_large_ones() {
 }
 
 #[test]
+fn the_events_of_a_watch_do_not_wait_for_acknowledgments() {
+    let (mut harness, watch, _) = paced();
+    for bytes in [20_000, 2 * MIB] {
+        harness.reply(watch, reply_kind::MESSAGE, 0, &vec![7; bytes], b"");
+        assert_eq!(data_bytes(&harness.out()), bytes + 5);
+    }
+    harness.check_invariants();
+}
+
+#[test]
 fn a_call_is_deferred_behind_large_responses_only_while_the_client_does_not_read() {
     let (mut harness, _, unread) = paced();
     harness.unary(101, b"put");
