@@ -8,7 +8,7 @@ test("copies of any length are unaffected by later copies and by changes to the 
   const slab = new ByteSlab();
   const prng = new SeededPrng(5);
   // Sockets and LMDB provide their data in a Buffer that is reused.
-  const source = Buffer.alloc(10_000);
+  const source = Buffer.alloc(50_000);
   const kept: { copy: Uint8Array; expected: Uint8Array }[] = [];
   for (let i = 0; i < 2000; i++) {
     const length = prng.below(prng.below(20) === 0 ? source.length : 500);
@@ -23,7 +23,7 @@ test("short copies share a block, and long ones get an allocation of their exact
   const slab = new ByteSlab();
   const [a, b] = [slab.copy(new Uint8Array(100), 100), slab.copy(new Uint8Array(100), 50)];
   assert.equal(a.buffer, b.buffer);
-  assert.equal(slab.copy(new Uint8Array(5000), 5000).buffer.byteLength, 5000);
+  assert.equal(slab.copy(new Uint8Array(50_000), 50_000).buffer.byteLength, 50_000);
 });
 
 test("rejects a copy that would leave bytes uninitialized", () => {

@@ -9,12 +9,14 @@ import { fail } from "./assert.js";
  * Size of a block. A block lives as long as any string in it, so little is wasted if strings are released in allocation
  * order.
  */
-const blockBytes = 64 << 10;
+const blockBytes = 256 << 10;
 /** Maximum length of a string in a block. Longer strings get their own allocation. */
-const shortBytesMax = 4 << 10;
+const shortBytesMax = 32 << 10;
+
+const uninitialized = (length: number): Uint8Array => new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
 
 export class ByteSlab {
-  #block = new Uint8Array(0);
+  #block: Uint8Array = new Uint8Array(0);
   #length = 0;
 
   /** Returns a copy of `bytes[0, length)` that is never overwritten. */
@@ -27,9 +29,9 @@ export class ByteSlab {
 
   /** Returns `length` uninitialized bytes, which the caller must fill completely. They are never reused. */
   allocate(length: number): Uint8Array {
-    if (length > shortBytesMax) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+    if (length > shortBytesMax) return uninitialized(length);
     if (this.#length + length > this.#block.length) {
-      this.#block = new Uint8Array(blockBytes);
+      this.#block = uninitialized(blockBytes);
       this.#length = 0;
     }
     const start = this.#length;
