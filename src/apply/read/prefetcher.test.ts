@@ -155,6 +155,35 @@ test("stops deferring gets after a run of page cache hits", async (t) => {
   assert.ok(deferred >= 8, `${deferred} gets were deferred`);
 });
 
+test("leaves out records that are much newer than all misses, until the thread has a page fault", async (t) => {
+  const [harness] = await openHarness(t, 1000, () => 0);
+  const { prefetcher } = harness.calls;
+  let evictedMainMax = 200;
+  let loaded: readonly number[] = [];
+  t.mock.method(harness.backend as LmdbBackend, "prefetchRecords", (at: number[], done: (miss: boolean) => void) => {
+    loaded = at.filter((_, i) => i % 2 === 0);
+    done(loaded.some((main) => main <= evictedMainMax));
+    return true;
+  });
+  const load = (...mains: number[]): readonly number[] => {
+    loaded = [];
+    prefetcher.beginRecords(
+      mains.flatMap((main) => [main, 0]),
+      () => {},
+    );
+    return loaded;
+  };
+  prefetcher.turnOn();
+  assert.deepEqual(load(200, 500, 700, 900), [200, 500, 700, 900]);
+  for (let i = 0; i < 256; i++) load(200, 500, 700, 900);
+  assert.deepEqual([load(200, 500, 700, 900), load(900)], [[200, 500], []]);
+  evictedMainMax = 500;
+  load(500);
+  assert.deepEqual(load(700, 900), [700], "a newer miss takes effect at once");
+  prefetcher.turnOn();
+  assert.deepEqual(load(900), [900]);
+});
+
 test("serves gets directly if they are large or exceed the prefetch limit", async (t) => {
   let waits = 0;
   const [harness] = await openHarness(t, 2, () => waits);

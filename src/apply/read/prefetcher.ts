@@ -3,6 +3,9 @@
  * the thread has had a major page fault, native threads load the records that later reads and entries need into the page
  * cache, one batch at a time. Each request is then served normally. Prefetching stops after a run of page cache hits.
  *
+ * The page cache evicts old pages first, so records that are much newer than all recent misses are not prefetched. A
+ * record's age is the number of revisions since it was written.
+ *
  * Limit: no prefetch starts while `prefetchesMax` records are in flight. Further records are read directly.
  */
 import { EntryType } from "../../platform/base/index.js";
@@ -19,6 +22,8 @@ const prefetchesMax = 4096;
  * read from a fast disk, but a fault delays every request, so even a miss rate of one percent keeps it on.
  */
 const hitsMax = 256;
+/** Number of records after which the age is estimated again from which records miss the page cache. */
+const windowRecords = 1024;
 /**
  * The page fault counter is checked only after reads slower than this. No disk is faster, and few cached reads are
  * slower.
@@ -47,6 +52,10 @@ export class Prefetcher {
   /** Number of consecutive prefetches that hit the page cache, or that had nothing to load. */
   #hits = hitsMax;
   #pending = 0;
+  /** Records below this age are assumed to be cached. */
+  #cachedAge = 0;
+  /** The number of records in the current window, and the lowest age that explains one of its misses. */
+  #window = { records: 0, missedAge: Infinity };
 
   constructor(options: PrefetcherOptions) {
     this.#options = options;
@@ -73,7 +82,8 @@ export class Prefetcher {
 
   /** Called when a read has waited for the disk. */
   turnOn(): void {
-    this.#hits = 0;
+    this.#hits = this.#cachedAge = 0;
+    this.#window = { records: 0, missedAge: Infinity };
   }
 
   /**
@@ -106,15 +116,35 @@ export class Prefetcher {
 
   /** Like `beginRead`, for records that are each given as their main and their sub revision. */
   beginRecords(revisions: readonly number[], onFetched: () => void): boolean {
-    const records = revisions.length / 2;
+    const { backend, store } = this.#options;
+    const wanted: number[] = [];
+    let ageMax = 0;
+    for (let at = 0; at < revisions.length; at += 2) {
+      const age = store.currentRevision - revisions[at]!;
+      if (age < this.#cachedAge) continue;
+      wanted.push(revisions[at]!, revisions[at + 1]!);
+      ageMax = Math.max(ageMax, age);
+    }
+    const [records, all] = [wanted.length / 2, revisions.length / 2];
     const fetched = (hasWaited: boolean): void => {
       this.#pending -= records;
-      this.#hits = hasWaited ? 0 : this.#hits + records;
+      this.#hits = hasWaited ? 0 : this.#hits + all;
+      this.#estimate(records, hasWaited ? ageMax : Infinity);
       onFetched();
     };
-    const isStarted = records > 0 && this.#options.backend.prefetchRecords?.(revisions, fetched) === true;
+    const isStarted = records > 0 && backend.prefetchRecords?.(wanted, fetched) === true;
     if (isStarted) this.#pending += records;
     else this.#hits++;
     return isStarted;
+  }
+
+  /** The estimate is half the age of the newest miss, so that prefetches notice when newer records begin to miss. */
+  #estimate(records: number, missedAge: number): void {
+    const window = this.#window;
+    window.missedAge = Math.min(window.missedAge, missedAge);
+    this.#cachedAge = Math.min(this.#cachedAge, missedAge / 2);
+    if ((window.records += records) < windowRecords) return;
+    if (window.missedAge < Infinity) this.#cachedAge = window.missedAge / 2;
+    this.#window = { records: 0, missedAge: Infinity };
   }
 }
