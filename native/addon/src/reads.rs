@@ -372,11 +372,13 @@ impl RecordVerifier {
             from: (bounds.main as u64, bounds.sub as u64),
             records_max: bounds.records as usize,
             bytes_max: bounds.bytes as usize,
+            is_background: bounds.is_background == Some(true),
             output: self.summaries.clone(),
         };
-        let submit = match bounds.is_background {
-            Some(true) => reads::submit_background,
-            _ => reads::submit,
+        let submit = if verification.is_background {
+            reads::submit_background
+        } else {
+            reads::submit
         };
         submit(Box::new(verification), number, find_mailbox(mailbox)?);
         Ok(())

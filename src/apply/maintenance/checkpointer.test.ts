@@ -75,7 +75,13 @@ class Member {
       backend,
       compactor: {
         withoutCompaction: <T>(work: () => Promise<T>) => (this.written = work()),
-        pacer: { pause: async () => void this.pauses++ },
+        pacer: {
+          pause: async () => {},
+          share: async (_workMs: number, yieldNow: () => Promise<unknown>) => {
+            this.pauses++;
+            await yieldNow();
+          },
+        },
       },
       crc32c,
       recordsMin: 1,

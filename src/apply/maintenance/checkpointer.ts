@@ -55,7 +55,7 @@ interface CheckpointerOptions extends CheckpointLimits {
   readonly file: CheckpointFile;
   readonly store: MvccStore;
   readonly backend: Backend;
-  readonly compactor: Pick<Compactor, "withoutCompaction"> & { readonly pacer: Pick<Pacer, "pause"> };
+  readonly compactor: Pick<Compactor, "withoutCompaction"> & { readonly pacer: Pick<Pacer, "pause" | "share"> };
   readonly crc32c: MvccStoreOptions["crc32c"];
   /** Returns true while an entry is partly applied. */
   readonly isBusy: () => boolean;
@@ -239,7 +239,7 @@ export class Checkpointer {
     const { clock, compactor, sleep, store, yield: yieldNow } = this.#options;
     if (this.#isEnding) return await yieldNow();
     const startedAt = clock.now();
-    if (store.pendingCompactions.length > 0) await Promise.all([compactor.pacer.pause(workMs), yieldNow()]);
+    if (store.pendingCompactions.length > 0) await compactor.pacer.share(workMs, yieldNow);
     else await sleep(sliceSleepMs);
     this.#sleptMs += clock.now() - startedAt;
   }

@@ -27,9 +27,10 @@ import { RemovalFlushes } from "./removal-flushes.js";
  * busy CPU, and requests would wait with it.
  */
 const unpacedIndexSlices = 100;
-/** Limits on the records that are read at once. They bound a time slice, and the disk reads ahead of a WAL sync. */
-const slice = { records: 500, bytes: 1 << 20 };
-/** A slice of a check holds up a compaction, so it is followed by a pause of this many times its duration. */
+/** Limits on the records of one time slice. On a busy host, the reader thread waits for a CPU before each. */
+const slice = { records: 1000, bytes: 8 << 20 };
+/** A slice of a check holds up a compaction, so it is shorter, and is followed by a pause of this many times its duration. */
+const checkSlice = { records: 500, bytes: 1 << 20 };
 const checkPauseFactor = 9;
 
 export interface CompactorOptions {
@@ -144,7 +145,7 @@ export class Compactor {
         // The reader threads must see all records that the check expects, and none that is removed.
         if (isNew || this.#running) await backend.flush();
         if (this.#stopped) return undefined;
-        return check.read({ ...slice, records: Math.min(slice.records, this.#batch.records - records) });
+        return check.read({ ...checkSlice, records: Math.min(checkSlice.records, this.#batch.records - records) });
       });
       if (read === 0) {
         this.#check = null;
@@ -268,13 +269,14 @@ export class Compactor {
     const { clock, logger, metrics } = this.#options;
     logger.info("compact tree index", { revision: compaction.scheduled.revision });
     let milliseconds = 0;
-    for (let slices = 0, more = true; more; slices++) {
-      if (!(await this.#waitForTurn(epoch))) return false;
+    const waitForTurn = (): Promise<boolean> => this.#waitForTurn(epoch);
+    for (let slices = 0, workMs = 0, more = true; more; slices++) {
+      await (slices > unpacedIndexSlices && this.#holds === 0 ? this.pacer.share(workMs, waitForTurn) : waitForTurn());
+      if (!this.#mayRun(epoch)) return false;
       const startedAt = clock.now();
       more = compaction.stepIndex();
-      const workMs = clock.now() - startedAt;
+      workMs = clock.now() - startedAt;
       milliseconds += workMs;
-      if (slices >= unpacedIndexSlices) await this.pacer.pause(workMs);
     }
     metrics.indexCompacted(milliseconds);
     return true;
@@ -284,7 +286,7 @@ export class Compactor {
   async #scan(compaction: Compaction, epoch: number): Promise<boolean> {
     const { backend, clock, metrics, sleep } = this.#options;
     if (!this.#mayRun(epoch)) return false;
-    const flushes = new RemovalFlushes(backend, this.#isPaceFixed ? this.#batch.records : this.pacer);
+    const flushes = new RemovalFlushes(this.#options, this.#isPaceFixed ? this.#batch.records : this.pacer);
     // Make the scheduled revision, and all records that will be removed, durable before removing anything.
     await flushes.begin();
     const batch = { records: 0, milliseconds: 0 };

@@ -30,3 +30,17 @@ test("falls back to etcd's pace while requests are slow, but no further, and rec
   for (let i = 0; i < 1000; i++) pacer.observe(2);
   assert.deepEqual([await sleepMsPerBatch(), pacer.removalsPerFlush], [1, 8000]);
 });
+
+test("gives short slices as much of a turn as other tasks have taken, up to a limit", async () => {
+  const slicesPerTurn = async (otherMs: number): Promise<number> => {
+    let [now, turns] = [0, 0];
+    const pacer = new Pacer({ clock: { now: () => now }, sleep: async (milliseconds) => void (now += milliseconds) });
+    const yieldNow = async (): Promise<void> => {
+      now += otherMs;
+      turns++;
+    };
+    for (let slice = 0; slice < 800; slice++) await pacer.share(0.25, yieldNow);
+    return Math.round(800 / turns);
+  };
+  assert.deepEqual([await slicesPerTurn(0), await slicesPerTurn(1), await slicesPerTurn(50)], [1, 4, 8]);
+});

@@ -1,7 +1,8 @@
 /**
  * Paces a compaction by the delay that this member's requests see. At full speed, the compaction sleeps as long as it
  * has worked, and so takes at most half of the thread. While more requests than usual are slow, it gradually falls back
- * to etcd's pace. It never goes below that, so it finishes whatever the cause of the delay.
+ * to etcd's pace. It never goes below that, so it finishes whatever the cause of the delay. `RemovalFlushes` also keeps
+ * it ahead of the writes.
  *
  * Thread: apply.
  */
@@ -22,6 +23,9 @@ const estimateStep = 0.05;
 const cautionStep = 0.1;
 /** Timers are no more precise than this. */
 const sleepMsMin = 1;
+/** Maximum time for which `share` lets time slices follow each other, and the least that it counts for one. */
+const creditMsMax = 2;
+const sliceMsMin = 0.1;
 
 interface PacerOptions {
   readonly clock: Clock;
@@ -34,6 +38,8 @@ export class Pacer {
   /** From 0 for full speed to 1 for the slowest pace. */
   #caution = 0;
   #owedMs = 0;
+  /** The time that other tasks have had in the last `share`, less the work since. */
+  #creditMs = 0;
   /** True while a compaction runs. The percentile is estimated only at other times. */
   isActive = false;
 
@@ -67,6 +73,21 @@ export class Pacer {
     await sleep(sleepMs);
     // A late timer counts toward the next sleep, but does not allow a long burst of work.
     this.#owedMs = Math.max(-sleepMsMin, (this.#owedMs % 1) + sleepMs - Math.max(sleepMs, clock.now() - startedAt));
+  }
+
+  /**
+   * Like `pause`, for work that is divided into very short slices. It calls `yieldNow` too, unless other tasks have just
+   * had the thread for longer. With one slice per turn, a busy member would leave the compaction almost no time.
+   */
+  async share(workMs: number, yieldNow: () => Promise<unknown>): Promise<void> {
+    const { clock } = this.#options;
+    const unpaidMs = workMs - this.#creditMs;
+    this.#creditMs -= Math.max(sliceMsMin, workMs);
+    if (this.#creditMs > 0) return;
+    await this.pause(Math.max(0, unpaidMs));
+    const startedAt = clock.now();
+    await yieldNow();
+    this.#creditMs = Math.min(creditMsMax, clock.now() - startedAt) / (1 + this.#caution);
   }
 
   #adjust(steps: number): void {

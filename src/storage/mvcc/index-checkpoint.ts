@@ -28,7 +28,7 @@
  */
 import type { RecordsDigest } from "../backend/index.js";
 import type { HistoryOptions, KeyLeases } from "./contract.js";
-import { KeyIndexLoader, stepKeys } from "./key-index-image.js";
+import { chunkWords, KeyIndexLoader, stepKeys } from "./key-index-image.js";
 import { LivenessLog } from "./key-index-liveness-log.js";
 import { KeyIndex } from "./key-index.js";
 import { WordList } from "./word-list.js";
@@ -43,8 +43,6 @@ const headNumbers = 6;
 const headBytes = 8 * headNumbers + 8;
 const chunkHeadBytes = 8;
 const leaseWords = 3;
-/** Number of keys with leases written per chunk of the file, chosen so that a chunk takes well under a millisecond. */
-const attachedKeysPerChunk = 1_000;
 
 type HeadNumbers = readonly [number, number, number, number, number, number];
 type Crc32c = HistoryOptions["crc32c"];
@@ -271,7 +269,7 @@ export function* attachedKeyChunks(keyLeases: KeyLeases): Generator<Uint8Array> 
     chunk.words[at + 2] = length;
     chunk.addBytes(bytes, 0, length);
     if (++keys % stepKeys === 0) yield new Uint8Array(0);
-    if (keys % attachedKeysPerChunk > 0) continue;
+    if (chunk.length < chunkWords) continue;
     yield chunk.written;
     chunk.clear();
   }

@@ -19,9 +19,8 @@ import { WordList } from "./word-list.js";
 
 const headWords = 6;
 const two32 = 4294967296;
-/** Limits for one chunk of the serialized key index. */
-const imageChunkKeys = 2_000;
-const imageChunkWords = 64 << 10;
+/** Size at which a chunk of a checkpoint ends. Writing one takes a turn of the apply loop, however short it is. */
+export const chunkWords = 128 << 10;
 /** Number of keys between yields. This code runs rarely, so a step must be short even before V8 has optimized it. */
 export const stepKeys = 100;
 const nothing = new Uint8Array(0);
@@ -40,7 +39,7 @@ export function* imageOf(index: KeyIndexParts, atRevision: number): Generator<Ui
     chunk.clear();
     blocks.clear();
     chunk.allocate(1);
-    for (let keys = 0; keys < imageChunkKeys && chunk.length + blocks.length < imageChunkWords; keys++) {
+    for (let keys = 0; chunk.length + blocks.length < chunkWords; keys++) {
       if (keys > 0 && keys % stepKeys === 0) {
         cursor.pause();
         yield nothing;

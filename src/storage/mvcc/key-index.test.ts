@@ -439,7 +439,7 @@ test("an image taken during concurrent writes reflects its revision, and loads i
   const change = (changes: number): void => {
     for (let i = 0; i < changes; i++, main += random(2)) {
       // Most keys get one revision, and a few get long histories.
-      const key = random(3) === 0 ? `hot/${random(5)}` : `key/${random(20_000)}`;
+      const key = random(3) === 0 ? `hot/${random(5)}` : `key/${random(20_000)}${".".repeat(100)}`;
       // Use empty values, because an image holds the length of each key's current value regardless of its revision.
       if (random(8) > 0) put(index, key, main, i, 0);
       else tombstone(index, key, main, i);

@@ -63,6 +63,7 @@ fn read_records(records: Arc<Records>) {
         from: REVISIONS[1],
         records_max: 1000,
         bytes_max: 1 << 20,
+        is_background: true,
         output: Arc::default(),
     };
     let _ = verification.read();

@@ -19,6 +19,8 @@ const BYTES_PER_LEAF: usize = 32 << 10;
 /// At most one leaf is read for this many records of the limit.
 const RECORDS_PER_LEAF: usize = 4;
 const LEAVES_MAX: usize = 256;
+/// Maximum size of the values that a background verification requests at once. A WAL sync may queue behind them.
+const BACKGROUND_STEP_BYTES: usize = 1 << 20;
 
 /// The result of a `Verification`, and buffers for the next one.
 #[derive(Default)]
@@ -38,6 +40,7 @@ pub struct Verification {
     pub from: Revision,
     pub records_max: usize,
     pub bytes_max: usize,
+    pub is_background: bool,
     pub output: Arc<Mutex<Summaries>>,
 }
 
@@ -77,7 +80,14 @@ impl Verification {
         };
         loop {
             let before = rest.records;
+            let later_bytes = if self.is_background {
+                rest.bytes.saturating_sub(BACKGROUND_STEP_BYTES)
+            } else {
+                0
+            };
+            rest.bytes -= later_bytes;
             self.verify_leaves(&mut rest, output)?;
+            rest.bytes += later_bytes;
             if rest.records == before || rest.records == 0 || rest.bytes == 0 {
                 return Ok(());
             }
