@@ -18,7 +18,8 @@ use crate::edge::wire::grpc::{self, PREFIX_BYTES, code};
 const STATUS_TEXT_BYTES_MAX: usize = 12_000;
 /// Cost of requeuing one blocked call, in the units of `work_bytes`.
 const UNBLOCK_BYTES: usize = 64;
-/// Bytes of queued small replies after which a large reply gets one frame, so that it cannot starve.
+/// Bytes of queued small replies after which a large reply gets one frame, so that it cannot starve. This overrides the
+/// pacer, whose PING frames also wait behind the small replies.
 const SMALL_RUN_BYTES_MAX: usize = 64 << 10;
 
 /// Returns whether this many unsent bytes of a call count as a large reply, which is one that exceeds a frame.
@@ -223,8 +224,8 @@ impl Connection {
     pub fn pump(&mut self, context: &mut Context) {
         while self.send_window > 0 && self.out.remaining() < context.limits.out_bytes_max {
             let is_large = !self.sending.is_empty()
-                && (self.sending_small.is_empty() || self.small_run_bytes >= SMALL_RUN_BYTES_MAX)
-                && self.may_send_large();
+                && (self.small_run_bytes >= SMALL_RUN_BYTES_MAX
+                    || (self.sending_small.is_empty() && self.may_send_large()));
             let next = if is_large {
                 self.sending.pop_front()
             } else {

@@ -84,10 +84,13 @@ fn a_small_response_follows_at_most_one_budget_of_large_ones() {
 #[test]
 fn the_events_of_a_watch_do_not_wait_for_acknowledgments() {
     let (mut harness, watch, _) = paced();
-    for bytes in [20_000, 2 * MIB] {
-        harness.reply(watch, reply_kind::MESSAGE, 0, &vec![7; bytes], b"");
-        assert_eq!(data_bytes(&harness.out()), bytes + 5);
-    }
+    harness.reply(watch, reply_kind::MESSAGE, 0, &vec![7; 20_000], b"");
+    assert_eq!(data_bytes(&harness.out()), 20_005);
+    harness.reply(watch, reply_kind::MESSAGE, 0, &vec![7; 2 * MIB], b"");
+    let (events, ranges): (Frames, Frames) =
+        (harness.out().into_iter()).partition(|(head, _)| head.stream == 1);
+    assert_eq!(data_bytes(&events), 2 * MIB + 5);
+    assert_eq!(data_bytes(&ranges), MIB / 2, "ranges keep their share");
     harness.check_invariants();
 }
 
