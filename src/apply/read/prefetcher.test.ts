@@ -182,6 +182,8 @@ test("leaves out records that are much newer than all misses, until the thread h
   assert.deepEqual(load(700, 900), [700], "a newer miss takes effect at once");
   prefetcher.turnOn();
   assert.deepEqual(load(900), [900]);
+  for (let i = 0; i < 256; i++) load(200, 500, 700, 900);
+  assert.deepEqual(load(850, 900), [850], "after a page fault, the estimate is half of what it was");
 });
 
 test("serves gets directly if they are large or exceed the prefetch limit", async (t) => {

@@ -54,7 +54,9 @@ export class Prefetcher {
   #pending = 0;
   /** Records below this age are assumed to be cached. */
   #cachedAge = 0;
-  /** The number of records in the current window, and the lowest age that explains one of its misses. */
+  /** Upper bound on that estimate. It halves whenever the estimate has let the thread wait, and recovers slowly. */
+  #cachedAgeMax = Infinity;
+  /** The number of records in the current window, and the lowest age of the oldest record in a batch that missed. */
   #window = { records: 0, missedAge: Infinity };
 
   constructor(options: PrefetcherOptions) {
@@ -82,6 +84,7 @@ export class Prefetcher {
 
   /** Called when a read has waited for the disk. */
   turnOn(): void {
+    if (this.#cachedAge > 0) this.#cachedAgeMax = this.#cachedAge / 2;
     this.#hits = this.#cachedAge = 0;
     this.#window = { records: 0, missedAge: Infinity };
   }
@@ -138,13 +141,17 @@ export class Prefetcher {
     return isStarted;
   }
 
-  /** The estimate is half the age of the newest miss, so that prefetches notice when newer records begin to miss. */
+  /**
+   * A batch's miss is attributed to its oldest record. The estimate is half of the lowest such age, so that prefetches
+   * notice when newer records begin to miss.
+   */
   #estimate(records: number, missedAge: number): void {
     const window = this.#window;
     window.missedAge = Math.min(window.missedAge, missedAge);
     this.#cachedAge = Math.min(this.#cachedAge, missedAge / 2);
     if ((window.records += records) < windowRecords) return;
-    if (window.missedAge < Infinity) this.#cachedAge = window.missedAge / 2;
+    this.#cachedAgeMax += this.#cachedAgeMax / 16;
+    if (window.missedAge < Infinity) this.#cachedAge = Math.min(this.#cachedAgeMax, window.missedAge / 2);
     this.#window = { records: 0, missedAge: Infinity };
   }
 }
