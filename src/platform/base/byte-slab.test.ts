@@ -26,6 +26,10 @@ test("short copies share a block, and long ones get an allocation of their exact
   assert.equal(slab.copy(new Uint8Array(50_000), 50_000).buffer.byteLength, 50_000);
 });
 
+test("the first copy does not keep a large block alive", () => {
+  assert.equal(new ByteSlab().copy(new Uint8Array(5000), 5000).buffer.byteLength, 5000);
+});
+
 test("rejects a copy that would leave bytes uninitialized", () => {
   assert.throws(() => new ByteSlab().copy(new Uint8Array(5000), 5001), /source is shorter/);
 });

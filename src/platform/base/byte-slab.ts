@@ -6,10 +6,11 @@
 import { fail } from "./assert.js";
 
 /**
- * Size of a block. A block lives as long as any string in it, so little is wasted if strings are released in allocation
- * order.
+ * Sizes of the blocks, which double, because a slab may be used only once. A block lives as long as any string in it, so
+ * little is wasted if strings are released in allocation order.
  */
-const blockBytes = 256 << 10;
+const blockBytesMin = 4 << 10;
+const blockBytesMax = 256 << 10;
 /** Maximum length of a string in a block. Longer strings get their own allocation. */
 const shortBytesMax = 32 << 10;
 
@@ -31,7 +32,7 @@ export class ByteSlab {
   allocate(length: number): Uint8Array {
     if (length > shortBytesMax) return uninitialized(length);
     if (this.#length + length > this.#block.length) {
-      this.#block = uninitialized(blockBytes);
+      this.#block = uninitialized(Math.min(blockBytesMax, Math.max(blockBytesMin, length, 2 * this.#block.length)));
       this.#length = 0;
     }
     const start = this.#length;
