@@ -83,6 +83,8 @@ export interface CatchUpDependencies extends PreviousPrefetchDependencies {
 export class CatchUp implements RecordVisitor, MatchVisitor {
   /** The watchers to which this catch-up pass replays history, indexed by key range. */
   index: RangeIndex;
+  /** True if the last step had to wait for the very large response that another pass is building. */
+  isQueued = false;
   readonly #dependencies: CatchUpDependencies;
   readonly #watchers: WatcherTable;
   readonly #batch: EventBatch;
@@ -164,6 +166,7 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
    * watchers in this pass have caught up.
    */
   step(bytesMax: number): boolean {
+    this.isQueued = false;
     if (this.#longResponseWatcher !== none && !this.#stepLong(this.#longResponseWatcher)) return false;
     if (this.index.size === 0) return true;
     if (this.#sending !== null) return this.#send(bytesMax) && this.#isDone;
@@ -416,7 +419,8 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
    */
   #beginLong(slot: number, isOverfull: boolean): boolean {
     const { budget, long, responses, tooLarge, deferred } = this.#dependencies;
-    if (!long.isIdle) return false;
+    this.isQueued = !long.isIdle;
+    if (this.isQueued) return false;
     const [batch, watchers] = [this.#batch, this.#watchers];
     const { pending } = batch;
     const watcher = pending.watcher(slot);

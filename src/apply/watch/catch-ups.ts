@@ -16,14 +16,16 @@ const sendBytesMax = 1 << 20;
 const nearRevisions = 10_000;
 /** Maximum number of concurrent catch-up passes for watchers that lag by more than `nearRevisions`. */
 const farPassesMax = 3;
+/** A far pass can last for minutes. With this share, it takes at most a third of a saturated thread. */
+const farShare = 0.5;
 /** Minimum number of a stream's held watchers that are released together. */
 const portionMin = 128;
 
 interface Pass {
   readonly catchUp: CatchUp;
   readonly near: boolean;
-  /** Whether its watchers follow the current writes. */
-  readonly isLive: boolean;
+  /** Whether its watchers have just fallen behind together. It gets as much time as a near pass. */
+  readonly wasSynced?: boolean;
 }
 
 /** The iteration of the apply loop in which passes run. */
@@ -123,7 +125,7 @@ export class CatchUps {
     this.#passes.push({
       catchUp: new CatchUp(this.#dependencies, group, { main: revision, sub: 0 }, wasSynced),
       near: false,
-      isLive: wasSynced,
+      wasSynced,
     });
   }
 
@@ -149,12 +151,13 @@ export class CatchUps {
   }
 
   /**
-   * Runs one time slice of the catch-up pass for watchers that lag little ("near"), and one of the next pass,
-   * round-robin, for those that lag more ("far"). Watchers that follow the current writes have to outrun them, so their
-   * passes continue for as long as the rest of the turn has taken.
+   * Runs the catch-up pass for watchers that lag little ("near"), and the next pass, round-robin, for those that lag
+   * more ("far"). Each gets at least one time slice. They have to outrun the writes, so together they continue for as
+   * long as the rest of the turn has taken. A far pass stops after `farShare` of that time.
    */
   work(): void {
-    const untilMs = this.#turnStartMs === Infinity ? -Infinity : 2 * this.#turn.clock.now() - this.#turnStartMs;
+    const nowMs = this.#turnStartMs === Infinity ? -Infinity : this.#turn.clock.now();
+    const turnMs = nowMs - this.#turnStartMs;
     if (this.#deferred.size > 0 && !this.#dependencies.budget.poll()) {
       for (const stream of this.#deferred) this.release(stream, 0);
       this.#deferred.clear();
@@ -162,10 +165,10 @@ export class CatchUps {
     if (this.#isPortionDue()) this.#releaseNextPortions();
     if (this.#pending.first !== none) this.#startPasses();
     const near = this.#passes.find((pass) => pass.near);
-    if (near !== undefined) this.#step(near, untilMs);
+    if (near !== undefined) this.#step(near, nowMs + turnMs);
     const far = this.#passes.find((pass) => !pass.near);
     if (far === undefined) return;
-    this.#step(far, untilMs);
+    this.#step(far, nowMs + (far.wasSynced ? 1 : farShare) * turnMs);
     const at = this.#passes.indexOf(far);
     if (at !== -1) this.#passes.push(...this.#passes.splice(at, 1));
   }
@@ -253,15 +256,15 @@ export class CatchUps {
       from.main = minRevision;
     }
     if (group.size === 0) return this.#dependencies.indices.close(group);
-    this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, from), near, isLive: near });
+    this.#passes.push({ catchUp: new CatchUp(this.#dependencies, group, from), near });
   }
 
   #step(pass: Pass, untilMs: number): void {
-    const { catchUp, isLive } = pass;
+    const { catchUp } = pass;
     const { clock, flushIfLarge } = this.#turn;
     while (!catchUp.step(sendBytesMax)) {
       flushIfLarge();
-      if (!isLive || catchUp.isWaiting || clock.now() >= untilMs) return;
+      if (catchUp.isWaiting || catchUp.isQueued || clock.now() >= untilMs) return;
     }
     this.#passes.splice(this.#passes.indexOf(pass), 1);
     catchUp.end();

@@ -83,3 +83,13 @@ for (const isCached of [true, false])
     }
     assert.equal(harness.watches.slowWatchers, 0);
   });
+
+test("a watcher that is far behind gets more than one time slice of a busy turn", async () => {
+  const harness = await WatchHarness.open({ allowsBursts: true, msPerClockRead: 1 });
+  for (let i = 0; i < 20_000; i++) harness.put("other", "v");
+  harness.open(1);
+  harness.create(1, { key: "k", end: "l", startRevision: 2 });
+  // With one slice per turn, it would take 40 turns to reach the first of these writes.
+  for (let turn = 0; turn < 10 && harness.watches.slowWatchers > 0; turn++) busyTurn(harness);
+  assert.equal(harness.watches.slowWatchers, 0);
+});
