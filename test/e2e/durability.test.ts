@@ -3,6 +3,7 @@
  * client gives up while the disk is slow, and a failing disk. All tests need strace and are skipped without it.
  */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, realpathSync } from "node:fs";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { test } from "node:test";
@@ -20,6 +21,7 @@ import {
   Member,
   type MemberOptions,
   optionsWithFixedIds,
+  ourBinDir,
   ourCommand,
   rawFrame,
   RawHttp2,
@@ -416,3 +418,22 @@ const failingCopy = inTempDir(async (dir) => {
   assert.deepEqual(await keysOf(options), new Set(["key-1", "key-2"]));
 });
 test("a defragmentation whose copy cannot be written back fails, and loses nothing", { skip }, failingCopy);
+
+const snapshotOnFailingDisk = inTempDir(async (dir) => {
+  const options = await optionsWithFixedIds(ourCommand(), join(dir, "data"));
+  const member = await Member.start(options);
+  try {
+    const value = base64("v".repeat(1 << 20));
+    for (let i = 0; i < 10; i++) await callAt(options.clientPort, "KV/Put", { key: base64(`key-${i}`), value });
+    // Only the syncs of the parts fail. The last one is an fsync.
+    const strace = ["-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO"];
+    const save = [`--endpoints=127.0.0.1:${options.clientPort}`, "snapshot", "save", join(dir, "backup.db")];
+    const { status, stderr } = spawnSync("strace", [...strace, join(ourBinDir, "etcdctl"), ...save]);
+    assert.notEqual(status, 0);
+    assert.match(String(stderr), /fdatasync: i\/o error/);
+    assert.deepEqual(readdirSync(dir), ["data"]);
+  } finally {
+    await member.kill();
+  }
+});
+test("snapshot save syncs its file in parts, and keeps none if one of them fails", { skip }, snapshotOnFailingDisk);

@@ -1,6 +1,7 @@
 /** etcdctl snapshot save, and the deprecated status and restore subcommands, which run etcdutl. */
-import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import { closeSync, fdatasync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { promisify } from "node:util";
 import { bytesText, durationText, openErrorText, packageRoot, syncPath } from "../../platform/base/index.js";
 import { clientText, SnapshotDigest, snapshotDigestBytes, type EtcdClient } from "../../client/index.js";
 import {
@@ -41,6 +42,11 @@ const staleFlag = {
 };
 
 const catchUpMsMax = 3000;
+/**
+ * The file is synced after this many bytes, because one sync of all of it would stall a member's WAL on the same disk.
+ * The download does not wait for that, so that a slow disk cannot make it time out.
+ */
+const syncBytes = 8 << 20;
 
 const unverifiedText =
   "cannot check whether the snapshot has every acknowledged write; a voting member can confirm that";
@@ -79,6 +85,8 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
   const digest = new SnapshotDigest(process.getBuiltinModule("node:crypto").createHash);
   let bytes = 0;
   let version = "";
+  let syncing = Promise.resolve();
+  let nextSyncBytes = syncBytes;
   for await (const message of stream.messages()) {
     const chunk = decodeSnapshotResponse(message);
     const reported = readSnapshotFreshness(message);
@@ -87,7 +95,14 @@ async function receive(client: EtcdClient, file: number, deadline: number): Prom
     bytes += chunk.blob.length;
     for (let at = 0; at < chunk.blob.length;) at += writeSync(file, chunk.blob, at);
     digest.update(chunk.blob);
+    if (bytes < nextSyncBytes) continue;
+    const laterBytes = bytes + syncBytes;
+    nextSyncBytes = Infinity;
+    syncing = promisify(fdatasync)(file).then(() => void (nextSyncBytes = laterBytes));
+    // No further sync starts after an error, which the `await` below reports.
+    syncing.catch(() => {});
   }
+  await syncing;
   log("info", "completed snapshot read; closing", { logger: "client" });
   if (bytes % 512 !== snapshotDigestBytes) throw new Error(`sha256 checksum not found [bytes: ${bytes}]`);
   if (!digest.matches()) throw new Error("the snapshot's sha256 checksum does not match the received data");
