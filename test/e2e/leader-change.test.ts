@@ -8,6 +8,7 @@ import {
   encodeMessage,
   GrpcClient,
   GrpcStream,
+  metricBecomes,
   ourCommand,
   putWithLease,
   rpcTypes,
@@ -148,6 +149,20 @@ describe("when the leader is lost", () => {
     await receiveNext();
     assert.deepEqual(observed, ["first", "second"]);
     observer.close();
+  });
+
+  test("a watch that requires a leader can move to a member that has just seen the leader exit", async () => {
+    const cluster = await startThreeMembers();
+    const [leader, follower, other] = await roles(cluster);
+    // Without a quorum, the election cannot end before the watch arrives.
+    await other.member!.kill();
+    await leader.member!.kill();
+    await metricBecomes(follower.clientPort, "etcd_server_has_leader", 0);
+    const stream = new GrpcStream(follower.clientPort, "/etcdserverpb.Watch/Watch", { hasleader: "true" });
+    const { request } = rpcTypes("etcdserverpb.Watch", "Watch");
+    stream.send(encodeMessage(request, { create_request: { key: base64("a") } }));
+    assert.equal((await stream.next()).length, 1);
+    stream.close();
   });
 
   test("streams and calls that require a leader fail when there is none, and others continue", async () => {

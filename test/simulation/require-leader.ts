@@ -21,7 +21,7 @@ export class RequireLeaderChecker {
   }
 
   get #hasLeader(): boolean {
-    return this.#process.core!.leader !== 0n;
+    return this.#process.core!.presumesLeader;
   }
 
   dispatched(call: ServerCall): void {

@@ -40,7 +40,7 @@ export function statusOf(core: MemberCore): MemberStatus {
     role: !isLearner ? "voter" : view.isServingLearner ? "servingLearner" : "learner",
     standing: !core.isDiverged ? "consistent" : core.isQuarantined ? "quarantined" : "disputed",
     isOffline: core.withdrawal.isOffline,
-    hasLeader: core.leader !== 0n,
+    hasLeader: core.presumesLeader,
   };
 }
 

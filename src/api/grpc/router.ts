@@ -155,7 +155,7 @@ export class Router {
     this.#logger = options.logger;
     this.#leaderStreams = new LeaderStreams({
       electionTimeoutMs: server.config.electionTimeout,
-      hasLeader: () => server.core.leader !== 0n,
+      hasLeader: () => server.core.presumesLeader,
       end: (callId, method) => this.failStream(callId, method, new ErrNoLeader()),
       after: server.clock.after,
     });

@@ -84,6 +84,8 @@ export class MemberCore implements RaftListener {
   readonly #firstElection: FirstElection;
   readonly #pauses: Pauses;
   #leaderChanges = 0;
+  /** When the process of the last known leader was seen to exit, or −Infinity if it was not. */
+  #leaderExitedMs = -Infinity;
   /** Peers' proposals that are held during an election or a transfer, after a pause, or while the disk is full. */
   #held: Proposal[] = [];
   /** When each held proposal arrived. */
@@ -169,6 +171,15 @@ export class MemberCore implements RaftListener {
   /** The leader's member ID, or 0n if no leader is known. */
   get leader(): bigint {
     return this.raft.leader;
+  }
+  /**
+   * Whether calls that require a leader are served. After the leader's process has exited, they are for one more election
+   * timeout, which is how long etcd takes to notice. Its clients arrive just then, and Kubernetes lists all objects again
+   * if a watch is rejected.
+   */
+  get presumesLeader(): boolean {
+    const { config, nowMs } = this.#dependencies;
+    return this.leader !== none || nowMs() < this.#leaderExitedMs + config.electionTimeout;
   }
   get isLeader(): boolean {
     return this.raft.isLeader;
@@ -331,6 +342,7 @@ export class MemberCore implements RaftListener {
   /** Called when the process of peer `id` has exited. */
   peerExited(id: bigint): void {
     if (id !== this.leader) return;
+    this.#leaderExitedMs = this.#dependencies.nowMs();
     this.requests.proposals.leaderLost();
     this.raft.node.leaderExited();
     this.raft.pump();
@@ -444,6 +456,7 @@ export class MemberCore implements RaftListener {
     this.#publisher.leaderChanged(leader !== none);
     if (leader !== none) {
       this.#leaderChanges++;
+      this.#leaderExitedMs = -Infinity;
       this.symptoms.leaderHeard();
       proposals.leaderChanged();
       reads.resend(this.#dependencies.nowMs());
