@@ -15,6 +15,8 @@ export class RequireLeaderChecker {
   /** The open streams on which the member has sent a message. */
   readonly #streams = new Set<ServerCall>();
   #leaderlessChecks = 0;
+  /** Number of consecutive checks at which Raft knew no leader, whatever the member presumed. */
+  #unknownLeaderChecks = 0;
 
   constructor(process: MemberProcess) {
     this.#process = process;
@@ -41,10 +43,14 @@ export class RequireLeaderChecker {
 
   stateChanged(): void {
     if (this.#hasLeader) this.#leaderlessChecks = 0;
+    if (this.#process.core!.leader !== 0n) this.#unknownLeaderChecks = 0;
   }
 
   /** Must be called once per election timeout. */
   check(): void {
+    // Three checks span two election timeouts, after which etcd has noticed the loss too.
+    if (this.#process.core!.leader === 0n && ++this.#unknownLeaderChecks >= 3 && this.#hasLeader)
+      this.#fail(`presumes a leader after ${this.#unknownLeaderChecks} checks without one`);
     if (!this.#hasLeader && ++this.#leaderlessChecks > electionTimeoutsMax + 1 && this.#streams.size > 0)
       this.#fail(`has ${this.#streams.size} open streams after ${this.#leaderlessChecks} checks without a leader`);
   }
