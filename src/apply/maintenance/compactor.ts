@@ -29,8 +29,9 @@ import { RemovalFlushes } from "./removal-flushes.js";
 const unpacedIndexSlices = 100;
 /** Limits on the records of one time slice. On a busy host, the reader thread waits for a CPU before each. */
 const slice = { records: 1000, bytes: 8 << 20 };
-/** A slice of a check holds up a compaction, so it is shorter, and is followed by a pause of this many times its duration. */
+/** Limits on a slice of a check. It holds up a compaction, so it is shorter. */
 const checkSlice = { records: 500, bytes: 1 << 20 };
+/** During a compaction, a slice of a check is followed by a pause of this many times its duration. */
 const checkPauseFactor = 9;
 
 export interface CompactorOptions {

@@ -22,7 +22,7 @@ const prefetchesMax = 4096;
  * read from a fast disk, but a fault delays every request, so even a miss rate of one percent keeps it on.
  */
 const hitsMax = 256;
-/** Number of records after which the age is estimated again from which records miss the page cache. */
+/** Number of prefetched records between two estimates of the age up to which records are cached. */
 const windowRecords = 1024;
 /**
  * The page fault counter is checked only after reads slower than this. No disk is faster, and few cached reads are

@@ -173,9 +173,9 @@ export class MemberCore implements RaftListener {
     return this.raft.leader;
   }
   /**
-   * Whether calls that require a leader are served. After the leader's process has exited, they are for one more election
-   * timeout, which is how long etcd takes to notice. Its clients arrive just then, and Kubernetes lists all objects again
-   * if a watch is rejected.
+   * Whether calls that require a leader are served. This stays true for one election timeout after the leader's process
+   * has exited, which is how long etcd takes to notice. The old leader's clients reconnect during that time, and
+   * Kubernetes lists all objects again if a watch is rejected.
    */
   get presumesLeader(): boolean {
     const { config, nowMs } = this.#dependencies;
