@@ -134,7 +134,8 @@ export async function cached(name: string, install: (directory: string) => Promi
   return directory;
 }
 
-const goEnv = (): NodeJS.ProcessEnv => ({ ...process.env, GOFLAGS: "-mod=mod", CGO_ENABLED: "0" });
+/** If a module needs a later Go than the installed one, the go command downloads the toolchain that its go.mod names. */
+const goEnv = (): NodeJS.ProcessEnv => ({ ...process.env, GOFLAGS: "-mod=mod", CGO_ENABLED: "0", GOTOOLCHAIN: "auto" });
 
 /**
  * Flags shared by all builds, because Go reuses a compiled package only if the flags match. Debug information is
