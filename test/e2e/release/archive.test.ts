@@ -195,6 +195,12 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     });
   }
 
+  test("start a member from their snapshot of Node.js", async () => {
+    // Node.js exits if it cannot use a snapshot that it has opened.
+    await serve("strace -o trace --decode-fds=path -e trace=openat etcd");
+    assert.match(await shell("cat trace"), /"\/proc\/self\/fd\/\d+", O_RDONLY.* = \d+<\/memfd:\S*member\.snapshot/);
+  });
+
   test("open no port to print the version, and close a port that the configuration does not have", async () => {
     await shell(`ETCD_LISTEN_CLIENT_URLS=${clientUrls} ${traced} --version`);
     assert.deepEqual(await boundPorts(), [[], []]);
@@ -309,9 +315,11 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     }
   });
 
-  test("start under a seccomp profile that forbids clone3", () => {
-    const [wrapper, ...words] = [...restrictingWrapper("deny clone3", dir.path), join(unpacked, "etcd"), "--version"];
-    assert.match(spawnSync(wrapper, words, { cwd: dir.path, encoding: "utf8" }).stdout, /^etcd Version/);
+  test("serve, and start threads, under a seccomp profile that forbids clone3", async () => {
+    const wrapper = restrictingWrapper("deny clone3", dir.path).join(" ").replaceAll(dir.path, "/mnt");
+    await serve(`exec ${wrapper} etcd`);
+    await shell(`${wrapper} etcdctl put k v; ${wrapper} etcdctl snapshot save s.db`);
+    assert.match(await shell(`${wrapper} etcdutl snapshot status s.db -w json`), /"revision":2,/);
   });
 
   test("explain a low limit on reserved memory", async () => {
