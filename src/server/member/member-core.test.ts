@@ -276,6 +276,16 @@ test("a proposal that is held for a disconnected leader times out like one that 
   assert.equal(harness.failed.get(8)?.message, harness.failed.get(7)!.message);
 });
 
+test("presumes a leader after its exit until every follower's election timeout has passed", () => {
+  const harness = new Harness(3, ["--pre-vote=false", "--election-timeout=1000"]);
+  harness.receive("heartbeat", { commit: 3 });
+  harness.core.peerExited(2n);
+  harness.now += 1999;
+  assert.deepEqual([harness.core.leader, harness.core.presumesLeader], [none, true]);
+  harness.now += 1;
+  assert.equal(harness.core.presumesLeader, false);
+});
+
 test("fails proposals lost with an exited leader once the next leader commits an entry", async () => {
   for (const hasExited of [true, false]) {
     const harness = new Harness(3);

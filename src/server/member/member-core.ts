@@ -173,13 +173,13 @@ export class MemberCore implements RaftListener {
     return this.raft.leader;
   }
   /**
-   * Whether calls that require a leader are served. This stays true for one election timeout after the leader's process
-   * has exited, which is how long etcd takes to notice. The old leader's clients reconnect during that time, and
-   * Kubernetes lists all objects again if a watch is rejected.
+   * Whether calls that require a leader are served. This stays true for two election timeouts after the leader's process
+   * has exited, which is the longest that etcd takes to notice, and that an election takes to start. The old leader's
+   * clients reconnect during that time, and Kubernetes lists all objects again if a watch is rejected.
    */
   get presumesLeader(): boolean {
     const { config, nowMs } = this.#dependencies;
-    return this.leader !== none || nowMs() < this.#leaderExitedMs + config.electionTimeout;
+    return this.leader !== none || nowMs() < this.#leaderExitedMs + 2 * config.electionTimeout;
   }
   get isLeader(): boolean {
     return this.raft.isLeader;
