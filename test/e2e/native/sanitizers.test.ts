@@ -18,7 +18,7 @@ const files = [
   "src/storage/snap/environment-from-file",
   "src/storage/snap/record-tree",
   "src/storage/wal/wal",
-  "src/apply/read/large-range-reader",
+  "src/apply/read/native-fetch",
   "src/platform/native/edge",
   "src/platform/native/edge-threads",
   "src/platform/native/mailbox",

@@ -26,11 +26,7 @@ import (
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
-// NewTestConfig returns the default configuration, which RunEtcd translates to flags.
-func NewTestConfig(t testing.TB) *embed.Config {
-	return newConfig()
-}
-
+// newConfig returns the default configuration.
 func newConfig() *embed.Config {
 	cfg := embed.NewConfig()
 	cfg.UnsafeNoFsync = true
@@ -78,11 +74,15 @@ func launch() {
 	}
 }
 
-// acquireServer returns a server with the given configuration, or a default one if cfg is nil.
-func acquireServer(cfg *embed.Config) server {
+// acquireServer returns a server that has the default configuration with the given changes.
+func acquireServer(changes []func(*embed.Config)) server {
 	once.Do(func() { go launch() })
-	if cfg == nil {
+	if len(changes) == 0 {
 		return <-spares
+	}
+	cfg := newConfig()
+	for _, change := range changes {
+		change(cfg)
 	}
 	result := make(chan server)
 	requests <- request{cfg, result}
@@ -149,10 +149,10 @@ func start(cfg *embed.Config) server {
 	return server{process, dir, "127.0.0.1:" + client, output, process.Start()}
 }
 
-// RunEtcd starts a server with the given configuration, or a default one, and returns a client for it.
-func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
+// RunEtcd starts a server with the given changes to the default configuration, and returns a client for it.
+func RunEtcd(t testing.TB, changes ...func(*embed.Config)) *kubernetes.Client {
 	t.Helper()
-	server := acquireServer(cfg)
+	server := acquireServer(changes)
 	if server.err != nil {
 		t.Fatal(server.err)
 	}
