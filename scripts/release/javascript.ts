@@ -49,7 +49,7 @@ async function writeSnapshot(architecture: Architecture, node: string, staging: 
   const flags = [...settings.match(/(?<=^member-flag ).*/gm)!, "--snapshot-blob=dist/bundle/member.snapshot"];
   const script = join(staging, "snapshot.cjs");
   // These values differ between builds. Node.js sets them again at every start.
-  writeFileSync(script, 'for (const name of ["pid", "execPath", "execArgv", "argv"]) delete process[name];');
+  writeFileSync(script, 'for (const name of ["pid", "execPath", "execArgv", "argv", "argv0"]) delete process[name];');
   await runOn(architecture, node, [...flags, "--random-seed=1", "--predictable", "--build-snapshot", script], staging);
   return flags;
 }

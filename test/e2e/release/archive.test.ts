@@ -112,6 +112,12 @@ describe("the archive's programs", { skip: longSkip() }, () => {
     assert.match(licenses, /LiteSpeed Technologies/);
   });
 
+  test("have no path of the build's cache in their snapshot of Node.js", () => {
+    // Both builds of reproducible.test.ts use the same cache.
+    const snapshot = embeddedFiles(join(unpacked, "etcd")).get("dist/bundle/member.snapshot")!;
+    assert.ok(!snapshot.includes("/etcd-ts/release/"));
+  });
+
   test("need no glibc later than 2.28, except for the optional uWebSockets.js", async () => {
     const pid = await serve("exec etcd --node-http-server");
     const addons = `$(find /proc/${pid}/fd -lname '/memfd:*.node*' -exec test -s {} ';' -print)`;
