@@ -41,6 +41,8 @@ const notTriggered = new Set([
   "EtcdMaintenanceBlocked",
   "EtcdPrefixGrowing",
   "EtcdPrefixContained",
+  "EtcdKeyIndexNearlyFull",
+  "EtcdKeyIndexFull",
   "EtcdAlarm",
   "EtcdMemberWithdrawn",
   "EtcdStorageDegraded",
