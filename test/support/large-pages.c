@@ -4,9 +4,11 @@
 #include <string.h>
 #include <unistd.h>
 
+/* A release loads its addons from memory files, so there every addon is told. */
+static int is_lmdb(const char *path) { return strstr(path, "/lmdb.") || strstr(path, "/fd/"); }
+
 long sysconf(int name) {
   Dl_info caller;
-  if (name == _SC_PAGESIZE && dladdr(__builtin_return_address(0), &caller) && strstr(caller.dli_fname, "/lmdb."))
-    return 16384;
+  if (name == _SC_PAGESIZE && dladdr(__builtin_return_address(0), &caller) && is_lmdb(caller.dli_fname)) return 16384;
   return ((long (*)(int))dlsym(RTLD_NEXT, "sysconf"))(name);
 }

@@ -42,7 +42,7 @@ func TestSecureCluster(t *testing.T) {
 	newPod := func() runtime.Object { return &example.Pod{} }
 	newList := func() runtime.Object { return &example.PodList{} }
 	pods := config.ForResource(schema.GroupResource{Resource: "pods"})
-	store, destroy, err := Create(*pods, newPod, newList, "/pods")
+	store, destroy, err := Create(*pods, newPod, newList, nil, "/pods")
 	if err != nil {
 		t.Fatal(err)
 	}
