@@ -49,7 +49,8 @@ class ComparedCluster {
     const side = new ComparedCluster(
       await Cluster.start(
         Array.from({ length: size }, () => command),
-        stableLeaderFlags,
+        // Only etcd allows all origins by default, which shows in the headers of its responses.
+        [...stableLeaderFlags, "--cors=*"],
       ),
     );
     await side.#settle(leaderIndex);
