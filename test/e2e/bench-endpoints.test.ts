@@ -5,7 +5,10 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { base64, Cluster, ourCommand, packageRoot, until, type ClusterMember } from "../support/index.js";
+import { underStrace } from "./cluster/faults.js";
 import { runOwnEtcdctl } from "./own-etcdctl.js";
+import { runProgram } from "./pair.js";
+import { programPath } from "./tools/harness.js";
 
 const bench = join(packageRoot, "dist", "bench", "load", "main.js");
 const prefix = "etcd-ts-bench/";
@@ -51,6 +54,21 @@ describe("an empty cluster", () => {
     assert.match(output(), /^In put-100x10, [\d,]+ failed: Unknown: etcdserver: too many requests/m);
     assert.match(output(), /There is no tuning advice/);
     assert.doesNotMatch(output(), /Recommended|ETCD_/);
+  });
+
+  test("with a slow disk gets the same verdict as from doctor and disk-check", async () => {
+    const onSlowDisk = (...command: string[]): readonly string[] =>
+      underStrace(command, "-e", "inject=fdatasync:delay_exit=20000");
+    const verdict = /the p99 of WAL syncs exceeds etcd's limit of 10 ms/;
+    await member.member!.stop();
+    await member.launch(onSlowDisk(...ourCommand()), "").ready();
+    const { exited, output } = load("--seconds=2");
+    await exited;
+    assert.match(output(), verdict);
+    assert.match((await runOwnEtcdctl([`--endpoints=127.0.0.1:${member.clientPort}`, "doctor"])).stdout, verdict);
+    const check = ["disk-check", `--data-dir=${member.member!.options.dataDir}-new`, "--duration=4s"];
+    const [strace, ...args] = onSlowDisk(programPath("etcdutl"), ...check);
+    assert.match((await runProgram(strace!, args)).stdout.replaceAll(/\s+/g, " "), verdict);
   });
 
   test("is compacted after the run", async () => {
