@@ -15,6 +15,8 @@ test("the apiserver's own storage tests pass", async (t) => {
   await goTestsPass(t, {
     command: [program, "-test.timeout=0"],
     passedMin: 500,
+    // A table of watch scenarios has rows that apply only to the watch cache.
+    skipReasons: /scenario not supported/,
     cwd: dir,
     env: { ETCD_COMMAND: ourCommand().join(" "), ETCD_PORTS: (await freePorts(200)).join() },
   });
