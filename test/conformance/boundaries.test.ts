@@ -32,8 +32,12 @@ async function compareWithEtcd(round: Round): Promise<void> {
     const request = sessions[1]!.requestOf(step);
     if (isExtension(step) || separatesServers(step, request)) return;
     if (stopsEtcd(step, request)) return assert.notEqual((await sessions[1]!.send(step)).code, 0);
-    const [expected, actual] = await Promise.all(sessions.map((session) => session.send(step)));
-    const difference = differenceOf(step, request, expected!, actual!);
+    const sentToOurs = sessions[1]!.send(step);
+    // A documented difference, which auth.test.ts compares. If etcd accepted the grant, the roles would differ from now on.
+    if (step.method.name === "RoleGrantPermission" && (await sentToOurs).message.includes("keep its earlier access"))
+      return;
+    const [expected, actual] = await Promise.all([sessions[0]!.send(step), sentToOurs]);
+    const difference = differenceOf(step, request, expected, actual);
     if (difference !== null) differences.push(step.label + difference);
   });
   assert.ok(differences.length === 0, `${differences.length} differences:\n${differences.slice(0, 12).join("\n")}`);
