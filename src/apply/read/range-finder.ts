@@ -12,6 +12,7 @@ import { FoundRecords, KeyValueReader, type MvccStore, type RangeScan } from "..
 import { Slice, type Sliced } from "../requests/slice.js";
 import type { RangePlan } from "./range-plan.js";
 import { sortRecords } from "./record-order.js";
+import { readSorted } from "./value-excerpts.js";
 
 /** Finding a record in the key index costs this fraction of reading it. */
 const keysFoundPerRead = 4;
@@ -152,7 +153,8 @@ export class RangeFinder {
   read(row: number, slice: Slice): RecordView {
     const found = this.found;
     const view = this.#view;
-    if (this.isVerbatim || this.#isSortedByValue) this.#store.readRevision(found.modMain(row), found.modSub(row), view);
+    if (this.#isSortedByValue) readSorted(this.#store, found, row, view);
+    else if (this.isVerbatim) this.#store.readRevision(found.modMain(row), found.modSub(row), view);
     else this.#store.readFoundKey(found, row, view);
     slice.keys--;
     slice.bytes -= view.end - view.start;

@@ -1,18 +1,16 @@
 /**
  * Sorts found records, in time slices. The sort is stable, so ties stay in key order.
  *
- * All orders but that by value come from the key index. For that one, the start of each value is held in memory, as
- * much as `valueBytesMax` allows, and two records are read again only if those bytes are equal.
+ * All orders but that by value come from the key index. That one compares excerpts of the values. Each group of records
+ * that the excerpts cannot tell apart is then read again, and sorted in the same way.
  */
 import { bufferBytes } from "../../platform/base/index.js";
 import { SortTarget } from "../../proto/index.js";
-import { emptyRecordView } from "../../storage/backend/index.js";
-import { KeyValueReader, type FoundRecords, type MvccStore } from "../../storage/mvcc/index.js";
+import type { FoundRecords, MvccStore } from "../../storage/mvcc/index.js";
 import type { Slice, Sliced } from "../requests/slice.js";
+import { comparisonsPerRead, readExcerpts } from "./value-excerpts.js";
 
 const valueBytesMax = bufferBytes("sortedValues");
-/** A comparison costs this fraction of reading a record, and likewise per byte. */
-const comparisonsPerRead = 16;
 
 interface RecordOrder {
   /** A `SortTarget`. */
@@ -28,13 +26,22 @@ type Compare = (a: number, b: number) => number;
 export function* sortRecords(
   store: MvccStore,
   found: FoundRecords,
-  { target, isDescending, limit }: RecordOrder,
+  order: RecordOrder,
   slice: Slice,
   heldBytesMax = valueBytesMax,
 ): Sliced<Uint32Array> {
-  const ascending =
-    target === SortTarget.VALUE ? yield* byValue(store, found, heldBytesMax, slice) : byIndex(found, target);
-  return yield* mergeSort(found.length, limit, isDescending ? (a, b) => ascending(b, a) : ascending, slice);
+  const { target, isDescending, limit } = order;
+  if (target === SortTarget.VALUE) return yield* sortByValue(store, found, order, slice, heldBytesMax);
+  return yield* mergeSort(found.length, limit, directed(byIndex(found, target), isDescending), slice);
+}
+
+const directed = (ascending: Compare, isDescending: boolean): Compare =>
+  isDescending ? (a, b) => ascending(b, a) : ascending;
+
+function ascendingRows(count: number): Uint32Array {
+  const rows = new Uint32Array(count);
+  for (let row = 0; row < count; row++) rows[row] = row;
+  return rows;
 }
 
 function byIndex(found: FoundRecords, target: number): Compare {
@@ -45,41 +52,36 @@ function byIndex(found: FoundRecords, target: number): Compare {
   return (a, b) => a - b;
 }
 
-function* byValue(store: MvccStore, found: FoundRecords, heldBytesMax: number, slice: Slice): Sliced<Compare> {
-  const [view, kv] = [emptyRecordView(), new KeyValueReader()];
-  /** The result is valid until the next read of the store. */
-  const valueOf = (row: number): Uint8Array => {
-    store.readRevision(found.modMain(row), found.modSub(row), view);
-    kv.readView(view);
-    slice.keys--;
-    slice.bytes -= view.end - view.start;
-    return view.bytes.subarray(kv.valueStart, kv.valueEnd);
-  };
-  const prefixBytes = Math.floor(heldBytesMax / found.length);
-  const starts = new Uint32Array(found.length + 1);
-  for (let row = 0; row < found.length; row++) {
-    starts[row + 1] = starts[row]! + Math.min(prefixBytes, found.valueBytes(row));
-    if (row % comparisonsPerRead === 0 && --slice.keys <= 0) yield;
+function* sortByValue(
+  store: MvccStore,
+  found: FoundRecords,
+  { isDescending, limit }: RecordOrder,
+  slice: Slice,
+  heldBytesMax: number,
+): Sliced<Uint32Array> {
+  const rows = ascendingRows(found.length);
+  /** The parts of `rows` whose order is not known yet. */
+  const groups = rows.length > 1 ? [{ start: 0, end: rows.length }] : [];
+  for (let group; (group = groups.pop()) !== undefined;) {
+    const { start, end } = group;
+    const unsorted = rows.slice(start, end);
+    const { compare, isCut } = yield* readExcerpts(store, found, unsorted, slice, heldBytesMax);
+    const order = yield* mergeSort(unsorted.length, Infinity, directed(compare, isDescending), slice);
+    for (let at = 0, first = 0; at < order.length; at++) {
+      const [position, next] = [order[at]!, order[at + 1]];
+      rows[start + at] = unsorted[position]!;
+      if (at % comparisonsPerRead === 0 && --slice.keys <= 0) yield;
+      if (next !== undefined && isCut[position] === 1 && compare(position, next) === 0) continue;
+      if (at > first && start + first < limit) groups.push({ start: start + first, end: start + at + 1 });
+      first = at + 1;
+    }
   }
-  const held = Buffer.allocUnsafe(starts[found.length]!);
-  for (let row = 0; row < found.length; row++) {
-    held.set(valueOf(row).subarray(0, prefixBytes), starts[row]);
-    if (slice.isUsedUp) yield;
-  }
-  return (a, b) => {
-    const order = held.compare(held, starts[b], starts[b + 1], starts[a], starts[a + 1]);
-    const shorter = Math.min(found.valueBytes(a), found.valueBytes(b));
-    slice.bytes -= Math.floor(Math.min(shorter, prefixBytes) / comparisonsPerRead);
-    if (order !== 0) return order;
-    if (shorter <= prefixBytes) return found.valueBytes(a) - found.valueBytes(b);
-    return Buffer.compare(Buffer.from(valueOf(a)), valueOf(b));
-  };
+  return rows.subarray(0, Math.min(rows.length, limit));
 }
 
 /** Merges runs of doubling length, and keeps only the first `limit` rows of each. */
 function* mergeSort(count: number, limit: number, compare: Compare, slice: Slice): Sliced<Uint32Array> {
-  let [from, to] = [new Uint32Array(count), new Uint32Array(count)];
-  for (let row = 0; row < count; row++) from[row] = row;
+  let [from, to]: [Uint32Array, Uint32Array] = [ascendingRows(count), new Uint32Array(count)];
   for (let width = 1; width < count; width *= 2, [from, to] = [to, from]) {
     for (let low = 0; low < count; low += 2 * width) {
       const [middle, high] = [Math.min(low + width, count), Math.min(low + 2 * width, count)];

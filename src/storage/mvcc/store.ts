@@ -454,6 +454,11 @@ export class MvccStore implements Revisions {
     readIndexed(this.#backend, main, sub, into);
   }
 
+  /** Has another thread load the record at this revision into the page cache. */
+  prefetchRevision(main: number, sub: number): void {
+    this.#backend.prefetchRecords?.([main, sub], () => {});
+  }
+
   /** Like `readRevision`, but builds the record from the index alone, without its value and, as in etcd, its lease. */
   readFoundKey(found: FoundRecords, row: number, into: RecordView): void {
     const { arena, records } = this.#index;
