@@ -66,11 +66,14 @@ function* sortByValue(
     const { start, end } = group;
     const unsorted = rows.slice(start, end);
     const { compare, isCut } = yield* readExcerpts(store, found, unsorted, slice, heldBytesMax);
-    const order = yield* mergeSort(unsorted.length, Infinity, directed(compare, isDescending), slice);
+    // A group that the limit divides must stay whole.
+    const wanted = isCut.includes(1) ? Infinity : limit - start;
+    const order = yield* mergeSort(unsorted.length, wanted, directed(compare, isDescending), slice);
     for (let at = 0, first = 0; at < order.length; at++) {
       const [position, next] = [order[at]!, order[at + 1]];
       rows[start + at] = unsorted[position]!;
-      if (at % comparisonsPerRead === 0 && --slice.keys <= 0) yield;
+      if (at % comparisonsPerRead === 0) slice.keys--;
+      if (slice.isUsedUp) yield;
       if (next !== undefined && isCut[position] === 1 && compare(position, next) === 0) continue;
       if (at > first && start + first < limit) groups.push({ start: start + first, end: start + at + 1 });
       first = at + 1;

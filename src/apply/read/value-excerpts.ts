@@ -3,6 +3,7 @@
  * Only the point at which it departs from the reference is kept, and an excerpt that starts there. A prefix that all
  * values share therefore takes no memory.
  */
+import { SeededPrng } from "../../platform/base/index.js";
 import { emptyRecordView, type RecordView } from "../../storage/backend/index.js";
 import { KeyValueReader, type FoundRecords, type MvccStore } from "../../storage/mvcc/index.js";
 import type { Slice, Sliced } from "../requests/slice.js";
@@ -67,7 +68,9 @@ export function* readExcerpts(
   const [starts, isCut] = [new Uint32Array(count + 1), new Uint8Array(count)];
   /** The signed distance of each value from the reference: the earlier it departs, the greater. */
   const distances = new Int32Array(count);
-  const reference = Buffer.from(readValue(store, found, rows[count >> 1]!, slice));
+  // With a fixed position, regular data could keep most values in one group for round after round.
+  const referenceRow = rows[new SeededPrng(count + rows[0]!).below(count)]!;
+  const reference = Buffer.from(readValue(store, found, referenceRow, slice));
   for (let at = 0; at < count; at++) {
     if (slice.isUsedUp) yield;
     const value = readValue(store, found, rows[at]!, slice);
