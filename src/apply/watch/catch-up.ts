@@ -18,7 +18,7 @@
  * Records of an open transaction are above the current revision and are not visible.
  */
 import { bufferBytes } from "../../platform/base/index.js";
-import type { RecordVisitor, ScanPosition } from "../../storage/backend/index.js";
+import type { RecordVisitor, ScanLimits, ScanPosition } from "../../storage/backend/index.js";
 import type { ResponseBudget } from "../read/response-budget.js";
 import { EventCursor, type EventBatch } from "./event-batch.js";
 import type { LongResponse } from "./long-response.js";
@@ -175,8 +175,9 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
       return false;
     }
     this.#cancelCompacted();
-    if (!this.#prefetch.prepare(this.index, this.#position, slice)) return false;
-    const atEnd = this.#read();
+    const limits = this.#prefetch.prepare(this.index, this.#position, slice);
+    if (limits === null) return false;
+    const atEnd = this.#read(limits);
     // Events are sent only at the end of a revision. Unless `visit` stopped the scan at a revision boundary, the scan
     // may have ended in the middle of one.
     if (this.#overfullSlots.length > 0 || (!atEnd && this.#cutMain === 0)) return false;
@@ -274,12 +275,12 @@ export class CatchUp implements RecordVisitor, MatchVisitor {
   }
 
   /** Reads history for one time slice and buffers the matching events. Returns true when nothing is left to read. */
-  #read(): boolean {
+  #read(limits: ScanLimits): boolean {
     const { backend, store } = this.#dependencies;
     const position = this.#position;
     this.#cutMain = 0;
     this.#sliceStart = this.#batch.deliveries;
-    const more = backend.scanRecords(position, slice, this);
+    const more = backend.scanRecords(position, limits, this);
     if (this.#cutMain !== 0) {
       position.main = this.#cutMain;
       position.sub = this.#cutSub;

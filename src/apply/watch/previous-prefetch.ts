@@ -11,7 +11,10 @@ import type { Prefetcher } from "../read/prefetcher.js";
 import type { RangeIndex } from "./range-index.js";
 import type { WatcherTable } from "./watcher-table.js";
 
-/** The limits of a time slice. Looking ahead counts every watcher that matches a record as a delivery. */
+/**
+ * The limits of a time slice. Looking ahead counts every watcher that matches a record as a delivery, and applies
+ * `bytes` to the previous values too, which can be far larger than the records.
+ */
 interface SliceLimits extends ScanLimits {
   readonly deliveries: number;
 }
@@ -32,6 +35,7 @@ const slicesAheadMax = 16;
 interface RequestedSlice {
   /** The position after its last record. */
   readonly end: ScanPosition;
+  records: number;
   isLoaded: boolean;
 }
 
@@ -53,21 +57,22 @@ export class PreviousPrefetch {
   }
 
   /**
-   * Returns true if the records from `position` on may be read now for the watchers in `index`. While they are loading,
-   * each call requests those of one more time slice.
+   * Returns how much of the history from `position` on may be read now for the watchers in `index`. While the previous
+   * values are loading, it returns null, and each call requests those of one more time slice.
    */
-  prepare(index: RangeIndex, position: ScanPosition, limits: SliceLimits): boolean {
+  prepare(index: RangeIndex, position: ScanPosition, limits: SliceLimits): ScanLimits | null {
     const { prefetcher } = this.#dependencies;
     const slices = this.#slices;
     const isRead = ({ end }: RequestedSlice): boolean => (end.main - position.main || end.sub - position.sub) <= 0;
     while (slices.length > 0 && isRead(slices[0]!)) slices.shift();
     if (slices.length === 0) {
-      if (this.#hasReachedEnd) return true;
+      if (this.#hasReachedEnd) return limits;
       prefetcher.detectPageFault();
-      if (!prefetcher.shouldPrefetch) return true;
+      if (!prefetcher.shouldPrefetch) return limits;
     }
     if (slices[0]?.isLoaded !== true && !this.isLoading) this.#request(index, slices.at(-1)?.end ?? position, limits);
-    return slices[0]!.isLoaded;
+    const { isLoaded, records } = slices[0]!;
+    return isLoaded ? { records: Math.max(1, records), bytes: limits.bytes } : null;
   }
 
   /** Starts to load the previous values that are wanted for one time slice of records. */
@@ -75,12 +80,14 @@ export class PreviousPrefetch {
     const { backend, prefetcher, store, wake, watchers } = this.#dependencies;
     const kv = this.#kv;
     const revisions: number[] = [];
-    let matches = 0;
+    const slice: RequestedSlice = { end: { ...from }, records: 0, isLoaded: false };
+    let [matches, previousBytes] = [0, 0];
     const visitor: RecordVisitor = {
       get hasEnough() {
-        return matches >= limits.deliveries;
+        return matches >= limits.deliveries || previousBytes >= limits.bytes;
       },
       visit(main, _sub, isDelete, bytes, start, end) {
+        slice.records++;
         kv.read(bytes, start, end);
         let isWanted = false;
         index.match(bytes, kv.keyStart, kv.keyEnd, {
@@ -91,11 +98,11 @@ export class PreviousPrefetch {
           },
         });
         if (!isWanted || store.checkRevision(main - 1) !== RevisionStatus.Ok) return;
-        if (store.findKey(bytes, kv.keyStart, kv.keyEnd, main - 1))
-          revisions.push(store.foundModRevision, store.foundModSub);
+        if (!store.findKey(bytes, kv.keyStart, kv.keyEnd, main - 1)) return;
+        revisions.push(store.foundModRevision, store.foundModSub);
+        previousBytes += store.foundBytesMax(kv.keyEnd - kv.keyStart);
       },
     };
-    const slice: RequestedSlice = { end: { ...from }, isLoaded: false };
     backend.scanRecords(slice.end, limits, visitor);
     this.#hasReachedEnd = !backend.scanRecords({ ...slice.end }, { records: 1, bytes: 1 }, { visit: () => {} });
     this.#slices.push(slice);
