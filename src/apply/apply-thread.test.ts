@@ -2,14 +2,20 @@ import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
 import { EntryBatch, normalEntryTypes, silentLogger, type Logger } from "../platform/base/index.js";
 import { createTemporaryDir, temporaryDirOf } from "../platform/base/temporary-dir.test-support.js";
 import { Registry } from "../platform/metrics/index.js";
 import { CallKind, crc32c, Mailbox } from "../platform/native/index.js";
-import { encodeInternalRaftRequest, encodeWatchRequest } from "../proto/index.js";
-import { LmdbBackend, lmdbBackendDefaults } from "../storage/backend/index.js";
+import {
+  decodeRangeResponse,
+  encodeInternalRaftRequest,
+  encodeRangeRequest,
+  encodeWatchRequest,
+} from "../proto/index.js";
+import { LmdbBackend, lmdbBackendDefaults, MemoryBackend } from "../storage/backend/index.js";
 import { ApplyThread } from "./apply-thread.js";
-import { callRecord, parseReplies } from "../platform/native/batches.test-support.js";
+import { callRecord, parseReplies, ReplyJoiner, type Reply } from "../platform/native/batches.test-support.js";
 import { Harness, methods } from "./harness.test-support.js";
 import { ApplyMessageKind, ApplyMessageWriter } from "./messages/messages.js";
 
@@ -56,6 +62,26 @@ function startThread(
   );
 }
 
+function sendCalls(fromMain: Mailbox, calls: readonly Uint8Array[]): void {
+  const writer = new ApplyMessageWriter();
+  writer.beginCalls({ raftTerm: 1, minAppliedIndex: 0, commitIndex: 0, leaderId: 1n, startMs: 0 });
+  for (const record of calls) writer.appendCall(record, 0, record.length);
+  writer.finishCalls();
+  assert.ok(fromMain.send(writer.bytes, writer.length));
+}
+
+/** Sends one batch of entries. The call ID of each is its index. */
+function sendEntries(fromMain: Mailbox, firstIndex: number, entries: readonly Uint8Array[]): void {
+  const callIds = Uint32Array.from(entries, (_, i) => firstIndex + i);
+  let end = 0;
+  const ends = Uint32Array.from(entries, ({ length }) => (end += length));
+  const types = normalEntryTypes(entries.length);
+  const batch = new EntryBatch({ term: 1, firstIndex, types, ends, bytes: Buffer.concat(entries) });
+  const writer = new ApplyMessageWriter();
+  writer.entries(batch, callIds, 0, batch.term);
+  assert.ok(fromMain.send(writer.bytes, writer.length));
+}
+
 /** Runs an apply thread on the call records, and then on one batch of entries whose call IDs start at 1. */
 async function run(
   t: TestContext,
@@ -80,19 +106,9 @@ async function run(
     rmSync(dir, { recursive: true });
   });
 
-  const callIds = Uint32Array.from(entries, (_, i) => i + 1);
-  let end = 0;
-  const ends = Uint32Array.from(entries, ({ length }) => (end += length));
-  const types = normalEntryTypes(entries.length);
-  const writer = new ApplyMessageWriter();
-  writer.beginCalls({ raftTerm: 1, minAppliedIndex: 0, commitIndex: 0, leaderId: 1n, startMs: 0 });
-  for (const record of calls) writer.appendCall(record, 0, record.length);
-  writer.finishCalls();
-  assert.ok(fromMain.send(writer.bytes, writer.length));
+  sendCalls(fromMain, calls);
   await thread.settled();
-  const batch = new EntryBatch({ term: 1, firstIndex: 1, types, ends, bytes: Buffer.concat(entries) });
-  writer.entries(batch, callIds, 0, batch.term);
-  assert.ok(fromMain.send(writer.bytes, writer.length));
+  sendEntries(fromMain, 1, entries);
   await thread.handle({ type: "stop" });
   return sent;
 }
@@ -131,6 +147,48 @@ test("the main thread learns of a lease before a watcher sees a key with it, als
   const withEvents = (await run(t, [grant(1), put], streams.flat())).filter(({ bytes }) => bytes > value.length);
   assert.ok(withEvents.length > 1, "the events were sent in parts");
   assert.equal(withEvents[0]!.reported, 1);
+});
+
+test("a compaction waits for a long read of an earlier revision", async (t) => {
+  const [keyCount, readId] = [500, 9000];
+  const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
+  const fromMain = new Mailbox(1 << 20);
+  t.after(() => fromMain.close());
+  const joiner = new ReplyJoiner(() => true);
+  const replies: Reply[] = [];
+  const thread = await startThread(temporaryDirOf(t), fromMain, {
+    openBackend: () => new MemoryBackend(),
+    // The read then takes far more turns than the compaction.
+    limits: { calls: { readSlice: { keys: 1, bytes: 1 << 20 } } },
+    reply: (bytes, length) => void replies.push(...joiner.parse(bytes, length)),
+  });
+  const header = { ID: 1n };
+  const put = (i: number): Uint8Array => encodeInternalRaftRequest({ header, put: { key: Buffer.from(`k${i}`) } });
+  const puts = Array.from({ length: keyCount }, (_, i) => put(i));
+  sendEntries(fromMain, 1, puts);
+  const revision = await thread.settled();
+  sendCalls(fromMain, [callRecord(readId, methods.indexOf("range"), encodeRangeRequest(all))]);
+  thread.wake();
+  await turn();
+  sendEntries(fromMain, keyCount + 1, [
+    encodeInternalRaftRequest({ header, deleteRange: all }),
+    encodeInternalRaftRequest({ header, compaction: { revision: revision + 1, physical: true } }),
+  ]);
+  for (let turns = 0; replies.length < keyCount + 3; turns++) {
+    assert.ok(turns < 10_000, "a call got no response");
+    await turn();
+  }
+  await thread.handle({ type: "stop" });
+  const last = replies.slice(keyCount);
+  assert.deepEqual(
+    last.map(({ callId, code }) => [callId, code]),
+    [
+      [keyCount + 1, 0],
+      [readId, 0],
+      [keyCount + 2, 0],
+    ],
+  );
+  assert.equal(decodeRangeResponse(last[1]!.message).kvs.length, keyCount);
 });
 
 test("resumes an interrupted compaction at startup", async (t) => {

@@ -311,6 +311,12 @@ test("rejects a compacted or future revision", async () => {
   const reply = harness.range({ key: Buffer.from("a"), revision: 2 });
   assert.equal(reply.code, 11);
   assert.equal(reply.text, "etcdserver: mvcc: required revision is a future revision");
+  const key = Buffer.from("a");
+  for (let i = 0; i < 2; i++) harness.applyAsFollower({ put: { key } });
+  harness.applyAsFollower({ compaction: { revision: 3 } });
+  const { code, text } = harness.range({ key, revision: 2 });
+  assert.deepEqual([code, text], [11, "etcdserver: mvcc: required revision has been compacted"]);
+  assert.equal(harness.range({ key, revision: 3 }).code, 0);
 });
 
 test("Status, MemberList and HashKV report this member's state", async () => {

@@ -67,7 +67,7 @@ export const featureMutations: readonly Mutation[] = [
         "...(configuration.isJoint && { committed: member.log.committed })",
       ),
     ],
-    firstSeed: 35,
+    test: { file: "test/scenario/configurations", name: "the other two elect a leader" },
   },
   {
     name: "a repeated replacement promotes a read replica",
@@ -79,7 +79,7 @@ export const featureMutations: readonly Mutation[] = [
         "(removed.has(oldId) && found?.isLearner) || found?.id === id ?",
       ),
     ],
-    firstSeed: 27,
+    test: { file: "src/server/cluster/reconfiguration", name: "accepts only its own successor" },
   },
   {
     name: "a repeated replacement reports a dead successor",
@@ -104,7 +104,7 @@ export const featureMutations: readonly Mutation[] = [
     name: "--promote accepts a member that has only stored entries",
     rule: "a new voter has applied the Raft log",
     edits: [edit("tools/etcdctl/member-join", "if (!(await this.#isReady(added)))", "if (false)")],
-    firstSeed: 27,
+    test: { file: "src/tools/etcdctl/member-join", name: "only once it is ready" },
   },
   {
     name: "a read replica prevents a rejoin",

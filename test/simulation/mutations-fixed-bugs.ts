@@ -116,7 +116,7 @@ export const fixedBugMutations: readonly Mutation[] = [
     name: "snapshot save hides a missing quorum",
     rule: "a snapshot that may be stale is reported",
     edits: [edit("api/grpc/snapshot-catch-up", ": SnapshotFreshness.MaybeStale", ": SnapshotFreshness.Current")],
-    test: { file: "test/e2e/snapshot-freshness", name: "saved with a warning" },
+    test: { file: "test/e2e/snapshot-freshness", name: "without a quorum, a save fails" },
   },
   {
     name: "v2 keys are dropped silently",

@@ -218,6 +218,7 @@ const reads: readonly Mutation[] = [
       edit("raft/leader", "Math.max(log.commitIndex, this.#firstIndex)", "log.commitIndex"),
       edit("raft/leader", "if (log.commitIndex < this.#firstIndex)", "if (false)"),
     ],
+    test: { file: "test/scenario/reads", name: "a read waits for the new leader" },
   },
   {
     name: "a follower's ReadIndex counts as a quorum",
@@ -250,6 +251,7 @@ const configurations: readonly Mutation[] = [
     name: "a configuration change is applied ahead of the WAL",
     rule: "a member applies only configuration changes that are durable in its own WAL",
     edits: [edit("raft/raft-log", "if (this.#changes[i] > this.#durableIndex)", "if (false)")],
+    test: { file: "test/scenario/durability", name: "not applied ahead of the WAL" },
   },
   {
     name: "Raft still counts a removed member",
@@ -381,6 +383,7 @@ const catchUps: readonly Mutation[] = [
         "this.#entries.push(batch.at(batch.term, this.#entries.lastIndex + 1));",
       ),
     ],
+    test: { file: "test/scenario/catch-up", name: "a read that returns a later entry" },
   },
   {
     name: "catch-up: entries that have left memory get the latest term",

@@ -1,12 +1,12 @@
-/** Mutations of the read pipeline. The simulation detects them because its fetches complete late and out of order. */
+/** Mutations of the read pipeline. The simulation detects some because its fetches complete late and out of order. */
 import { edit, type Mutation } from "./mutation.js";
 
 export const readMutations: readonly Mutation[] = [
   {
     name: "reads: a long read does not pin its revision",
     rule: "a compaction removes nothing that a read in progress needs",
-    firstSeed: 135,
     edits: [edit("apply/apply-thread", "longReads.oldestRevision + 1", "Infinity")],
+    test: { file: "src/apply/apply-thread", name: "a compaction waits for a long read" },
   },
   {
     name: "reads: a long range finds the newest records",
@@ -23,6 +23,7 @@ export const readMutations: readonly Mutation[] = [
         "forRange(fields, 0); plan.revision = store.currentRevision;",
       ),
     ],
+    test: { file: "src/apply/maintenance/compaction", name: "40 keys, at one revision" },
   },
   {
     name: "reads: fetched records are sent in the order of their completion",
@@ -34,8 +35,8 @@ export const readMutations: readonly Mutation[] = [
   {
     name: "reads: a long read ignores a change of permissions",
     rule: "a response is sent only under the permissions that authorized it",
-    firstSeed: 138,
     edits: [edit("apply/read/long-reads", "if (authRevision !== null &&", "if (false &&")],
+    test: { file: "src/apply/read/range-streams", name: "a permission change between two messages" },
   },
   {
     name: "reads: a long read continues after a snapshot",

@@ -83,7 +83,7 @@ const leases: readonly Mutation[] = [
         "return false;\n        if (false) {\n            this.#catchUp();",
       ),
     ],
-    firstSeed: 106,
+    test: { file: "src/server/leases/lease-checkpoints", name: "a new leader renews nothing" },
   },
   {
     name: "an unknown lease is assumed to be gone",
@@ -154,13 +154,8 @@ const compaction: readonly Mutation[] = [
   {
     name: "compacted revisions are read",
     rule: "compacted revisions cannot be read",
-    edits: [
-      edit(
-        "storage/mvcc/store",
-        "return revision > 0 && revision < this.#compactRevision ? RevisionStatus.Compacted : RevisionStatus.Ok;",
-        "return RevisionStatus.Ok;",
-      ),
-    ],
+    edits: [edit("apply/read/range-plan", "revision < readable.compactRevision ? ErrCompacted : null", "null")],
+    test: { file: "src/apply/calls", name: "rejects a compacted or future revision" },
   },
   {
     name: "an interrupted compaction is not resumed",

@@ -71,6 +71,7 @@ const hostMutations: readonly Mutation[] = [
         "this.#rangeFields, Infinity))",
       ),
     ],
+    test: { file: "src/apply/write/long-writes", name: "a long range after the last write" },
   },
   {
     name: "read does not wait for apply",
@@ -132,7 +133,7 @@ const hostMutations: readonly Mutation[] = [
         "defragment(this.#options, pace)",
       ),
     ],
-    firstSeed: 90,
+    test: { file: "src/apply/maintenance/defragmenter", name: "with compaction paused" },
   },
   {
     name: "a postponed commit is forgotten",

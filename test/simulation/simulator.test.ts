@@ -138,29 +138,35 @@ test("a client may wait out each proposal that an overloaded leader drops", asyn
   assert.ok(unknown! >= 5, `${unknown} puts failed`);
 });
 
-/** The third member is unreachable at first, so the cluster version is still 3.0 at the checkpoint, after 7.5 s. */
+/** The third member is unreachable at first, so the cluster version is still 3.0 at the checkpoint, after 9 s. */
 function withEarlyCheckpoint(fault: Fault): World {
   const links = [0, 1].flatMap((other) => [[other, 2] as const, [2, other] as const]);
   const unused = { keys: [], value: "", keepAliveMs: 0, keepAliveForMs: 0, revokeAfterMs: null };
-  return worldWith({
-    durationMs: 12_000,
+  const world = worldWith({
+    durationMs: 13_500,
     snapshotCount: 3,
     catchupEntries: 1,
     leaseCheckpointMs: 5000,
-    leases: [{ atMs: 2500, member: 0, ttl: 10, chooses: true, ...unused }],
-    operations: puts({ count: 10, members: 2, atMs: 7800 }),
-    faults: [{ kind: "cut", atMs: 0, forMs: 8500, links }, fault],
+    leases: [{ atMs: 4000, member: 0, ttl: 10, chooses: true, ...unused }],
+    operations: puts({ count: 10, members: 2, atMs: 9300 }),
+    faults: [{ kind: "cut", atMs: 0, forMs: 10_000, links }, fault],
   });
+  // Later checkpoints are stored, so the count at the end of the run does not show that this one has been written.
+  world.timeline.at(9300, () => {
+    assert.equal(world.leaseChecks.checkpoints, 1, "the checkpoint precedes the puts and the fault");
+    assert.equal(world.checker.oracle.storesLeaseCheckpoints, false);
+  });
+  return world;
 }
 
 test("before cluster version 3.6, a member may lose a lease checkpoint in a restart", async () => {
-  const { checkpoints, crashes } = await assertPasses(withEarlyCheckpoint({ kind: "blackout", atMs: 8400, downMs: 1 }));
+  const { checkpoints, crashes } = await assertPasses(withEarlyCheckpoint({ kind: "blackout", atMs: 9900, downMs: 1 }));
   assert.ok(checkpoints! > 0);
   assert.equal(crashes, 3);
 });
 
 test("before cluster version 3.6, a member may lose a lease checkpoint in a snapshot", async () => {
-  const world = withEarlyCheckpoint({ kind: "moveLeader", atMs: 10_000, member: leader, target: 2 });
+  const world = withEarlyCheckpoint({ kind: "moveLeader", atMs: 11_500, member: leader, target: 2 });
   const { checkpoints, installs, changes } = await assertPasses(world);
   assert.ok(checkpoints! > 0 && installs! > 0);
   assert.equal(changes, 1);
