@@ -97,8 +97,8 @@ const events: readonly Mutation[] = [
       ),
       edit(
         "apply/watch/catch-up",
-        "const more = backend.scanRecords(position, slice, this);",
-        "const more = position.main < store.currentRevision && backend.scanRecords(position, slice, this);",
+        "const more = backend.scanRecords(position, limits, this);",
+        "const more = position.main < store.currentRevision && backend.scanRecords(position, limits, this);",
       ),
       edit(
         "apply/watch/catch-up",
