@@ -43,6 +43,8 @@ import { WatchClients } from "./watch-clients.js";
 const finishMs = 30_000;
 /** After healing, clients skip queued operations older than this. An hour's backlog would never finish in time. */
 const backlogMs = 10_000;
+/** Interval of the apply thread's progress reports on a healthy disk. */
+const progressReportMs = lmdbBackendDefaults.batchIntervalMs + healthyDisk.flushMs;
 /** Time for members that were down to start after healing. */
 const startedMs = 100;
 /** Time within which a new write must succeed on every member. */
@@ -371,7 +373,7 @@ export class World {
       else if (missing.has(member)) retry();
     };
     for (const member of missing) write(member);
-    const withinMs = writeMs + this.#backlog() * (lmdbBackendDefaults.batchIntervalMs + healthyDisk.flushMs);
+    const withinMs = writeMs + this.#backlog() * progressReportMs;
     await this.expect(kind, withinMs, () => !this.members.some(isMissing) && this.checker.oracle.noSpaceIds.size === 0);
     missing.clear();
   }
@@ -387,10 +389,14 @@ export class World {
     return Math.max(0, ...this.members.filter((member) => this.isActive(member)).map(behind));
   }
 
-  /** Returns the time for the backlog if the window holds one append. Each entry may then take two round trips. */
+  /**
+   * Returns the time for the backlog under limits that admit one entry at a time. With a window of one append, each entry
+   * may take two round trips. A learner that may have no backlog gets its next entry only after a flush.
+   */
   #replayMs(): number {
     const { limits, weather } = this.scenario;
-    return limits.windowAppendsMax === 1 ? this.#backlog() * 4 * weather.delayMs : 0;
+    const windowMs = limits.windowAppendsMax === 1 ? 4 * weather.delayMs : 0;
+    return this.#backlog() * (windowMs + (limits.catchUpBytesMax === 0 ? progressReportMs : 0));
   }
 
   #writeAt(at: SimulatedMember, done: (success: boolean) => void): void {
