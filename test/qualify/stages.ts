@@ -87,9 +87,9 @@ export const stages: readonly Stage[] = [
   },
   {
     name: "server",
-    minutes: 20,
+    minutes: 25,
     needs: ["curl", "faketime", "ip", "mkfs.exfat", "mount.exfat-fuse", "ps", "setcap", "strace"],
-    parts: () => [e2e("")],
+    parts: () => [e2e("read-memory."), e2e("")],
   },
   {
     name: "tools",
@@ -118,6 +118,6 @@ export const stages: readonly Stage[] = [
     parts: () => [e2e("release/"), { ...e2e("release/arm64."), env: { RELEASE: undefined } }],
   },
   { name: "kubernetes", minutes: 10, parts: () => [e2e("helm/", "release/kubeadm.")] },
-  { name: "large", minutes: 30, parts: () => [{ ...e2e("large/full-size."), env: { FULL_SIZE_GB: "8" } }] },
+  { name: "large", minutes: 25, parts: () => [{ ...e2e("large/full-size."), env: { FULL_SIZE_GB: "8" } }] },
   { name: "allocator", minutes: 20, parts: () => [{ ...e2e("large/free-list."), env: { SOAK_MINUTES: "10" } }] },
 ];
