@@ -53,9 +53,10 @@ test("looks only a few records ahead if each matches many watchers", async () =>
 
 test("looks only a few records ahead if their previous values are large, and reads none that is not loaded", async (t) => {
   let faults = 0;
-  const harness = await WatchHarness.open({ majorPageFaults: () => faults++ });
-  const fetches: { records: number; finish: (hasWaited: boolean) => void }[] = [];
-  harness.backend.prefetchRecords = (revisions, finish) => fetches.push({ records: revisions.length / 2, finish }) > 0;
+  const harness = await WatchHarness.open({ majorPageFaults: () => faults++, allowsBursts: true });
+  const fetches: { mains: number[]; finish: (hasWaited: boolean) => void }[] = [];
+  harness.backend.prefetchRecords = (revisions, finish) =>
+    fetches.push({ mains: revisions.filter((_, at) => at % 2 === 0), finish }) > 0;
   const keys = Array.from({ length: 100 }, (_, i) => `k${i}`);
   const startRevision = keys.map((key) => harness.put(key, "v".repeat(100_000))).at(-1)! + 1;
   for (const key of keys) harness.remove(key);
@@ -63,19 +64,23 @@ test("looks only a few records ahead if their previous values are large, and rea
   harness.create(1, { key: "k", end: "l", startRevision, prevKv: true });
   harness.settle();
   assert.deepEqual(
-    fetches.map(({ records }) => records),
+    fetches.map(({ mains }) => mains.length),
     Array<number>(16).fill(3),
   );
 
   const reads = t.mock.method(harness.backend, "readRecord");
-  let [loaded, sent] = [0, 0];
-  for (const { records, finish } of fetches) {
+  const loaded = new Set<number>();
+  let sent = 0;
+  for (const { mains, finish } of fetches) {
     finish(true);
-    loaded += records;
+    for (const main of mains) loaded.add(main);
     harness.settle();
     sent += client.drainResponses().flatMap(({ events }) => events).length;
     harness.settle();
-    assert.ok(reads.mock.callCount() <= loaded, `${reads.mock.callCount()} read, ${loaded} loaded`);
+    for (const {
+      arguments: [main],
+    } of reads.mock.calls)
+      assert.ok(loaded.has(main), `revision ${main} is not loaded`);
   }
   assert.deepEqual([sent, reads.mock.callCount()], [keys.length, keys.length]);
 });

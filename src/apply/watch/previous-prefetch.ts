@@ -35,7 +35,7 @@ const slicesAheadMax = 16;
 interface RequestedSlice {
   /** The position after its last record. */
   readonly end: ScanPosition;
-  records: number;
+  readonly records: ScanPosition[];
   isLoaded: boolean;
 }
 
@@ -63,8 +63,8 @@ export class PreviousPrefetch {
   prepare(index: RangeIndex, position: ScanPosition, limits: SliceLimits): ScanLimits | null {
     const { prefetcher } = this.#dependencies;
     const slices = this.#slices;
-    const isRead = ({ end }: RequestedSlice): boolean => (end.main - position.main || end.sub - position.sub) <= 0;
-    while (slices.length > 0 && isRead(slices[0]!)) slices.shift();
+    const distanceTo = ({ main, sub }: ScanPosition): number => main - position.main || sub - position.sub;
+    while (slices.length > 0 && distanceTo(slices[0]!.end) <= 0) slices.shift();
     if (slices.length === 0) {
       if (this.#hasReachedEnd) return limits;
       prefetcher.detectPageFault();
@@ -72,7 +72,10 @@ export class PreviousPrefetch {
     }
     if (slices[0]?.isLoaded !== true && !this.isLoading) this.#request(index, slices.at(-1)?.end ?? position, limits);
     const { isLoaded, records } = slices[0]!;
-    return isLoaded ? { records: Math.max(1, records), bytes: limits.bytes } : null;
+    if (!isLoaded) return null;
+    // A read that has ended with a response leaves part of its slice.
+    const unread = records.filter((record) => distanceTo(record) >= 0);
+    return { records: Math.max(1, unread.length), bytes: limits.bytes };
   }
 
   /** Starts to load the previous values that are wanted for one time slice of records. */
@@ -80,14 +83,14 @@ export class PreviousPrefetch {
     const { backend, prefetcher, store, wake, watchers } = this.#dependencies;
     const kv = this.#kv;
     const revisions: number[] = [];
-    const slice: RequestedSlice = { end: { ...from }, records: 0, isLoaded: false };
+    const slice: RequestedSlice = { end: { ...from }, records: [], isLoaded: false };
     let [matches, previousBytes] = [0, 0];
     const visitor: RecordVisitor = {
       get hasEnough() {
         return matches >= limits.deliveries || previousBytes >= limits.bytes;
       },
-      visit(main, _sub, isDelete, bytes, start, end) {
-        slice.records++;
+      visit(main, sub, isDelete, bytes, start, end) {
+        slice.records.push({ main, sub });
         kv.read(bytes, start, end);
         let isWanted = false;
         index.match(bytes, kv.keyStart, kv.keyEnd, {
