@@ -329,6 +329,15 @@ async function grow(operator: Operator, host: Host): Promise<void> {
   await operator.settle("liveness: an added member joins");
 }
 
+/** The other voters run etcd, so the host must use their client API. */
+async function rejoinThroughEtcd(operator: Operator, site: Site): Promise<void> {
+  if (operator.voters.length < 3 || !operator.has("--rejoin-after-loss") || operator.has("--wait-for-peers")) return;
+  site.note({ name: "operator" }, "an emptied host rejoins through etcd members");
+  const host = site.random.pick(operator.voters);
+  for (const each of operator.voters) each.runsEtcd = each !== host;
+  await repair(operator, host, operator.empty(host));
+}
+
 /** Plays one seed, and returns the first violation. */
 export async function runSite(site: Site): Promise<SimulationFailure | null> {
   const operator = new Operator(site);
@@ -340,6 +349,7 @@ export async function runSite(site: Site): Promise<SimulationFailure | null> {
   try {
     await play(installations);
     for (let i = 0; i < 2; i++) await play(episodes);
+    await rejoinThroughEtcd(operator, site);
     return null;
   } catch (error) {
     return site.failed(error, "operator");
