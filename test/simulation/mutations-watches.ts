@@ -5,7 +5,7 @@ const events: readonly Mutation[] = [
   {
     name: "the first event is lost during catch-up",
     rule: "a watcher sees every event from its start revision",
-    test: { file: "src/apply/watch/watches", name: "history is sent with" },
+    test: { file: "src/apply/watch/watches", name: "history is sent 1,000 revisions" },
     edits: [edit("apply/watch/catch-up", "if (main < watchers.minRevision(", "if (main <= watchers.minRevision(")],
   },
   {
@@ -145,7 +145,7 @@ const requireLeader: readonly Mutation[] = [
     name: "streams that require a leader stay open without one",
     rule: "hasleader: a stream ends after three election timeouts without a leader",
     edits: [edit("api/grpc/leader-streams", "if (this.#leaderlessChecks >= leaderlessChecksMax) {", "if (false) {")],
-    firstSeed: 10,
+    test: { file: "src/api/grpc/leader-streams", name: "fails streams at the third" },
   },
 ];
 
