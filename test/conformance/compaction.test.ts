@@ -62,9 +62,9 @@ test(`compactions at random revisions (seed ${seed})`, { skip }, async () => {
       );
       const compacted = prng.between(-1, revision + 1);
       await both.call("KV", "Compact", { revision: compacted, physical: prng.oneIn(2) });
-      // This request returns only after all earlier compactions have finished. Without it, the cached hashes would
-      // depend on timing.
-      await both.call("KV", "Compact", { revision: 1, physical: true });
+      // A compaction stores its hash only if the previous one had finished. This request waits for that, and its revision
+      // is too low to start another.
+      await both.call("KV", "Compact", { revision: -1, physical: true });
       await readAll(both, revision);
       if (!prng.oneIn(4)) continue;
       await Promise.all(both.sides.map((side) => side.restart()));
