@@ -2,7 +2,7 @@
  * Runs the tests of kube-apiserver's storage layer (k8s.io/apiserver/pkg/storage/etcd3) against etcd-ts.
  * They cover creates, updates, deletes, paginated and streamed lists, watches, leases and the compactor, each with its
  * own server. Only the helper that embeds etcd is replaced (apiserver/testserver/), by one that starts the program in
- * ETCD_COMMAND, and one timeout is longer (see `apiserverTests`).
+ * ETCD_COMMAND, and two waits are longer (see `apiserverTests`).
  */
 import { test } from "node:test";
 import { apiserverTests, freePorts, ourCommand, temporaryDirOf } from "../support/index.js";

@@ -325,6 +325,8 @@ export const apiserverTests = (part: "storage" | "factory"): Promise<string | nu
         "time.Minute; {\n\t\tif clock.HasWaiters()",
         1,
       ],
+      // WatchResync gives its watches only 100 ms to list their initial objects, before it creates further ones.
+      ["pkg/storage/testing/watcher_tests.go", "time.Sleep(100 * time.Millisecond)", "time.Sleep(5 * time.Second)", 1],
     ],
   });
 
