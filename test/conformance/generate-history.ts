@@ -105,7 +105,7 @@ export class CompactionPoints {
       : prng.pick(this.#points.length === 0 ? [1] : this.#points.slice(-60));
     return [
       call("etcdserverpb.KV/Compact", { revision: String(revision), ...(prng.oneIn(2) ? { physical: true } : {}) }),
-      call("etcdserverpb.KV/Compact", { revision: "1", physical: true }),
+      call("etcdserverpb.KV/Compact", { revision: "-1", physical: true }),
     ];
   }
 }
