@@ -15,8 +15,8 @@ export class RequireLeaderChecker {
   /** The open streams on which the member has sent a message. */
   readonly #streams = new Set<ServerCall>();
   #leaderlessChecks = 0;
-  /** Number of consecutive checks at which Raft knew no leader, whatever the member presumed. */
-  #unknownLeaderChecks = 0;
+  /** The member's clock when Raft last lost its leader, whatever the member presumed. Null while it has one. */
+  #leaderLostMs: number | null = null;
 
   constructor(process: MemberProcess) {
     this.#process = process;
@@ -43,14 +43,18 @@ export class RequireLeaderChecker {
 
   stateChanged(): void {
     if (this.#hasLeader) this.#leaderlessChecks = 0;
-    if (this.#process.core!.leader !== 0n) this.#unknownLeaderChecks = 0;
+    if (this.#process.core!.leader !== 0n) this.#leaderLostMs = null;
+    else this.#leaderLostMs ??= this.#process.clock.nowMs();
   }
 
   /** Must be called once per election timeout. */
   check(): void {
-    // Three checks span two election timeouts, after which etcd has noticed the loss too.
-    if (this.#process.core!.leader === 0n && ++this.#unknownLeaderChecks >= 3 && this.#hasLeader)
-      this.#fail(`presumes a leader after ${this.#unknownLeaderChecks} checks without one`);
+    const { clock, member } = this.#process;
+    // etcd notices the loss within two election timeouts. Checks cannot measure that time, because a timer fires
+    // early if the clock slows down after it was set.
+    const lostMs = this.#leaderLostMs;
+    if (lostMs !== null && clock.nowMs() >= lostMs + 2 * member.config.electionTimeout && this.#hasLeader)
+      this.#fail(`presumes a leader after ${(clock.nowMs() - lostMs).toFixed(0)} ms without one`);
     if (!this.#hasLeader && ++this.#leaderlessChecks > electionTimeoutsMax + 1 && this.#streams.size > 0)
       this.#fail(`has ${this.#streams.size} open streams after ${this.#leaderlessChecks} checks without a leader`);
   }
