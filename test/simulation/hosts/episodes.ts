@@ -13,6 +13,9 @@ type Episode = (operator: Operator, site: Site) => Promise<void>;
 /** Time in which a process that should stay out of the cluster would have got in. */
 const lingerMs = 12_000;
 const othersThan = (host: Host, hosts: readonly Host[]): Host[] => hosts.filter((each) => each !== host);
+/** Whether a host's settings name another one of `hosts`. */
+const namesPeer = (host: Host, hosts: readonly Host[]): boolean =>
+  othersThan(host, hosts).some(({ url }) => host.flags.some((flag) => flag.includes(url)));
 
 function createHosts(operator: Operator, count: number): Host[] {
   const hosts = (operator.voters = Array.from({ length: count }, () => operator.site.addHost()));
@@ -161,8 +164,7 @@ const episodes: Readonly<Record<string, Episode>> = {
     old.stop();
     if (others.length === 0) return;
     // Undetectable: an empty founder whose settings, from before the cluster grew, name no peer.
-    const namesPeer = others.some(({ url }) => old.flags.some((flag) => flag.includes(url)));
-    if (random.oneIn(2) && namesPeer) operator.empty(old);
+    if (random.oneIn(2) && namesPeer(old, others)) operator.empty(old);
     old.start();
     await site.run(lingerMs);
     await operator.settle("the number of voters is the operator's choice");
@@ -334,6 +336,8 @@ async function rejoinThroughEtcd(operator: Operator, site: Site): Promise<void> 
   if (operator.voters.length < 3 || !operator.has("--rejoin-after-loss") || operator.has("--wait-for-peers")) return;
   site.note({ name: "operator" }, "an emptied host rejoins through etcd members");
   const host = site.random.pick(operator.voters);
+  // Undetectable: the address of a cluster none of whose other members is in the host's settings.
+  if (!namesPeer(host, operator.voters)) operator.configure(host, operator.voters, "existing");
   for (const each of operator.voters) each.runsEtcd = each !== host;
   await repair(operator, host, operator.empty(host));
 }
