@@ -12,9 +12,6 @@ import { goJsonString } from "../../platform/base/index.js";
 import { encodeJson } from "./json-encode.js";
 import { httpStatuses, metadataTypeHeader } from "./gateway-status.js";
 
-const resultStart = Buffer.from('{"result":');
-const resultEnd = Buffer.from("}\n");
-
 export class GatewayStream {
   readonly #method: MethodDescriptor;
   readonly #response: Promise<HttpResponse | undefined>;
@@ -59,7 +56,7 @@ export class GatewayStream {
   #message(bytes: Uint8Array, wantsWritable: boolean): void {
     if (this.#ended) return;
     this.#resolveResponse({ status: 200, headers: [jsonType, metadataTypeHeader] });
-    this.#write(Buffer.concat([resultStart, encodeJson(this.#method.response, bytes, ","), resultEnd]));
+    this.#write(encodeJson(this.#method.response, bytes, ",", '{"result":', "}\n"));
     this.#wantsWritable ||= wantsWritable;
     this.#notifyIfWritable();
   }

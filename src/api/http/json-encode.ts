@@ -11,6 +11,11 @@ import { type FieldDescriptor, type MessageDescriptor, WireReader, WireType } fr
  * joining it to the text would copy it once more.
  */
 const textLengthMax = 1024;
+/**
+ * A value is converted in slices of this size, which is a multiple of three. V8 frees short strings while it encodes a
+ * response, but long ones only afterward, which would double the memory that the JSON takes.
+ */
+const base64SliceBytes = 48 << 10;
 /** Expected ratio of the JSON's size to the message's. Base64 alone accounts for 4/3. */
 const growthUsual = 1.45;
 const noOutput = Buffer.alloc(0);
@@ -20,11 +25,17 @@ class EncodeJsonError extends Error {
   override readonly name = "EncodeJsonError";
 }
 
-/** Returns the message as UTF-8 JSON. */
-export function encodeJson(descriptor: MessageDescriptor, message: Uint8Array, separator = ", "): Uint8Array {
-  const writer = new JsonWriter(message, separator);
+/** Returns the message as UTF-8 JSON, between the texts `start` and `end`. */
+export function encodeJson(
+  descriptor: MessageDescriptor,
+  message: Uint8Array,
+  separator = ", ",
+  start = "",
+  end = "",
+): Uint8Array {
+  const writer = new JsonWriter(message, separator, start);
   writer.message(descriptor, message.length);
-  return writer.finish();
+  return writer.finish(end);
 }
 
 class JsonWriter {
@@ -35,15 +46,17 @@ class JsonWriter {
   readonly #chunks: Buffer[] = [];
   #output: Buffer = noOutput;
   #length = 0;
-  #text = "";
+  #text: string;
 
-  constructor(message: Uint8Array, separator: string) {
+  constructor(message: Uint8Array, separator: string, start: string) {
+    this.#text = start;
     this.#message = Buffer.from(message.buffer, message.byteOffset, message.length);
     this.#reader = new WireReader(message, 0);
     this.#separator = separator;
   }
 
-  finish(): Uint8Array {
+  finish(end: string): Uint8Array {
+    this.#text += end;
     if (this.#output === noOutput) return Buffer.from(this.#text);
     this.#flush();
     const last = this.#output.subarray(0, this.#length);
@@ -136,12 +149,16 @@ class JsonWriter {
 
   #bytes(end: number): void {
     const stop = this.#reader.span(end);
-    const base64 = this.#message.toString("base64", this.#reader.spanStart, stop);
+    const start = this.#reader.spanStart;
+    const length = 4 * Math.ceil((stop - start) / 3);
     this.#text += '"';
-    if (base64.length < textLengthMax) this.#text += base64;
+    if (length < textLengthMax) this.#text += this.#message.toString("base64", start, stop);
     else {
-      this.#flush(base64.length);
-      this.#length += this.#output.write(base64, this.#length, "latin1");
+      this.#flush(length);
+      for (let at = start; at < stop; at += base64SliceBytes) {
+        const base64 = this.#message.toString("base64", at, Math.min(stop, at + base64SliceBytes));
+        this.#length += this.#output.write(base64, this.#length, "latin1");
+      }
     }
     this.#text += '"';
   }

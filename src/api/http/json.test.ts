@@ -156,7 +156,7 @@ test("rejects a fraction with megabytes of zeros, which a quadratic search would
 
 test("responses: encodes mixed sizes and multibyte text across the ends of its output buffers", () => {
   const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
-  for (const largeBytes of [1, 765, 768, 5000]) {
+  for (const largeBytes of [1, 765, 768, 5000, 49_151, 49_152, 49_153, 100_000]) {
     const keys = Array.from({ length: 3000 }, (_, i) => Buffer.alloc(i % 97 === 0 ? largeBytes : 1 + (i % 3), i));
     const message = encodeRangeResponse({ kvs: keys.map((key) => ({ key })) });
     const kvs = keys.map((key) => ({ key: key.toString("base64") }));
