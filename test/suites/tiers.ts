@@ -53,6 +53,7 @@ export const extendedFiles: readonly string[] = [
     "help",
     "http-hostile",
     "http2-misuse",
+    "json-memory",
     "lease-checkpoint",
     "lock-election",
     "metrics",

@@ -20,6 +20,7 @@ import {
 } from "../../platform/native/index.js";
 import { GatewayLoad, originMetadata } from "../load/gateway-load.js";
 import { CallAudit, type Audit, type CallToAudit } from "./call-audit.js";
+import { freeBuffers } from "./free-buffers.js";
 import { TransientMap } from "./transient-map.js";
 
 /** Sends a batch of call records to the main thread. */
@@ -306,7 +307,10 @@ export class CallClient {
     if (kind === ReplyKind.Part) return bufferPart(state, bytes.subarray(at + 16, messageEnd), code === 1);
     if (kind !== ReplyKind.End) {
       let message = bytes.subarray(at + 16, messageEnd);
-      if (kind === ReplyKind.LastPart) message = Buffer.concat([...state.parts.splice(0), message]);
+      if (kind === ReplyKind.LastPart) {
+        message = Buffer.concat([...state.parts, message]);
+        freeBuffers(state.parts.splice(0));
+      }
       state.counter?.sent(state.method, message.length);
       state.audit?.received(message, !state.isStream);
       state.load?.responded(message);

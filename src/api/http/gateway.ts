@@ -19,6 +19,7 @@ import { summarizeResponse } from "../request-summary.js";
 import type { RequestLog } from "../request-stats.js";
 import type { Call, CallClient } from "./call-client.js";
 import { type BodyUse, type HttpRequest, type HttpResponse, jsonType } from "./exchange.js";
+import { freeBuffers } from "./free-buffers.js";
 import { gatewayRoutes } from "./gateway-routes.js";
 import { errorResponse, metadataTypeHeader } from "./gateway-status.js";
 import { GatewayStream } from "./gateway-stream.js";
@@ -155,6 +156,7 @@ export class Gateway {
     } finally {
       clearTimeout(timer);
       this.#log(method.path, tookMs ?? performance.now() - sinceMs, call.message, message);
+      freeBuffers([message]);
     }
   }
 
