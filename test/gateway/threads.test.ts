@@ -19,7 +19,7 @@ import {
   ReplyBatchWriter,
   ReplyKind,
   setGatewayMailbox,
-  setGatewayUnsentBytes,
+  gatewayResponseBytes,
   pendingReplyBytes,
   startEdge,
 } from "../../src/platform/native/index.js";
@@ -159,10 +159,11 @@ test("a thread that cannot start leaves nothing open, and the first one keeps se
 test("a thread can be stopped while it starts, and its unread responses count toward the member's limit until then", async (t) => {
   const { further } = await start(t);
   void further[0]!.open();
-  setGatewayUnsentBytes(1, 100);
-  assert.equal(setGatewayUnsentBytes(2, 20), 120);
+  gatewayResponseBytes(1).set(70, 30);
+  gatewayResponseBytes(2).set(20, 0);
   assert.equal(pendingReplyBytes(), 120);
   await further[0]!.stop();
   assert.equal(further[0]!.state, "stopped");
-  assert.equal(setGatewayUnsentBytes(2, 0), 0);
+  gatewayResponseBytes(2).set(0, 0);
+  assert.equal(pendingReplyBytes(), 0);
 });

@@ -261,10 +261,16 @@ pub fn gateway_submit(bytes: &[u8], length: u32) {
     edge::gateway_submit(&bytes[..length as usize]);
 }
 
-/// Sets the size of the responses that an HTTP thread holds for its clients, and returns the total of all threads.
+/// Sets the memory that an HTTP thread holds for responses.
 #[napi]
-pub fn set_gateway_unsent_bytes(thread: u32, bytes: f64) -> f64 {
-    edge::set_gateway_unsent_bytes(thread as usize, bytes as u64) as f64
+pub fn set_gateway_response_bytes(thread: u32, unsent_bytes: f64, other_bytes: f64) {
+    edge::set_gateway_response_bytes(thread as usize, unsent_bytes as u64, other_bytes as u64);
+}
+
+/// Returns the memory that all HTTP threads hold for responses, or only their unsent bytes.
+#[napi]
+pub fn gateway_response_bytes(unsent_only: bool) -> f64 {
+    edge::gateway_response_bytes(unsent_only) as f64
 }
 
 /// Opens a further HTTP thread to the JSON gateway's clients or, with null, closes it.

@@ -111,6 +111,8 @@ interface CallClientOptions {
   /** Receives every call except internal calls and the member's own. */
   readonly audit?: Audit | undefined;
   readonly samplesLoad?: boolean;
+  /** Called with the size of each buffer that is allocated for a message in parts. */
+  readonly onBuffered?: (bytes: number) => void;
 }
 
 /** Highest sequence number. On the last thread, the two call IDs above it mean "no call" elsewhere. */
@@ -134,6 +136,7 @@ export class CallClient {
   readonly #counter: CallCounter | undefined;
   readonly #audit: Audit | undefined;
   readonly #samplesLoad: boolean;
+  readonly #onBuffered: ((bytes: number) => void) | undefined;
 
   constructor(submit: Submit, options: CallClientOptions) {
     this.#submit = submit;
@@ -143,6 +146,7 @@ export class CallClient {
     this.#counter = options.counter;
     this.#audit = options.audit;
     this.#samplesLoad = options.samplesLoad ?? false;
+    this.#onBuffered = options.onBuffered;
   }
 
   /** Sequence number in the ID of the last call. */
@@ -174,7 +178,10 @@ export class CallClient {
   open(call: Call, listener: StreamListener): StreamCall {
     const { method } = call;
     const id = this.#startCall(call, true, {
-      message: (bytes, wantsWritable) => listener.message(bytes, wantsWritable),
+      message: (bytes, wantsWritable, isOwned) => {
+        listener.message(bytes, wantsWritable);
+        if (isOwned) freeBuffers([bytes]);
+      },
       end: (error) => listener.end(error),
     });
     const sendRecord = (kind: CallKind, message = emptyMessage): void => {
@@ -304,10 +311,11 @@ export class CallClient {
     }
     const messageEnd = at + 16 + view.getUint32(at + 12, true);
     if (kind === ReplyKind.Part && code === PartCode.Summary) return;
-    if (kind === ReplyKind.Part) return bufferPart(state, bytes.subarray(at + 16, messageEnd), code === 1);
+    if (kind === ReplyKind.Part) return this.#bufferPart(state, bytes.subarray(at + 16, messageEnd), code === 1);
     if (kind !== ReplyKind.End) {
       let message = bytes.subarray(at + 16, messageEnd);
       if (kind === ReplyKind.LastPart) {
+        this.#onBuffered?.(state.parts.reduce((sum, { length }) => sum + length, message.length));
         message = Buffer.concat([...state.parts, message]);
         freeBuffers(state.parts.splice(0));
       }
@@ -324,6 +332,13 @@ export class CallClient {
     if (status === GrpcCode.OK) return state.end(undefined);
     const text = Buffer.from(bytes.subarray(messageEnd, messageEnd + view.getUint16(at + 10, true))).toString();
     state.end(errorOf(status, text));
+  }
+
+  /** Buffers one part of a message or, if `isDropped`, discards the parts received so far. */
+  #bufferPart(state: CallState, bytes: Uint8Array, isDropped: boolean): void {
+    this.#onBuffered?.(bytes.length);
+    if (isDropped) state.parts = [];
+    else state.parts.push(Buffer.from(bytes));
   }
 
   #nextId(): number {
@@ -390,12 +405,6 @@ function withOrigin(call: Call): Call {
 
 function cancelOf(method: number): Call {
   return { method, flags: 0, metadata: [], message: emptyMessage };
-}
-
-/** Buffers one part of a message or, if `isDropped`, discards the parts received so far. */
-function bufferPart(state: CallState, bytes: Uint8Array, isDropped: boolean): void {
-  if (isDropped) state.parts = [];
-  else state.parts.push(Buffer.from(bytes));
 }
 
 /** The client's API version, if it sent one. */

@@ -28,7 +28,10 @@ export type BodyUse = "none" | "whole" | "pieces";
 
 /** The destination of a streamed response body. */
 export interface BodySink {
-  /** Writes a message, buffering it if the client is slow. Returns false if the writer should wait for `onDrain`. */
+  /**
+   * Writes a message, buffering it if the client is slow, and takes ownership of its `ArrayBuffer`. Returns false if the
+   * writer should wait for `onDrain`.
+   */
   write(message: Uint8Array): boolean;
   /** Runs `callback` each time the client has consumed the buffered data. */
   onDrain(callback: () => void): void;
@@ -53,6 +56,7 @@ export function lengthPrefix(messageBytes: number): Uint8Array {
 export interface HttpResponse {
   readonly status: number;
   readonly headers: readonly (readonly [name: string, value: string])[];
+  /** The server takes ownership of the `ArrayBuffer`, and frees a large one once it has been sent. */
   readonly body: Uint8Array | string | StreamBody;
 }
 

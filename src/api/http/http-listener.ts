@@ -3,10 +3,10 @@
  * uses Node's HTTP server as a fallback if no uWebSockets.js binary can be loaded.
  */
 import type { HttpHandlers, HttpRequest, HttpResponse } from "./exchange.js";
-import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
+import type { UnsentBytes } from "./unsent-bytes.js";
 
 /** A request that a listener has received, with the method to respond to it. */
-export interface Exchange extends HttpRequest, PendingResponse {
+export interface Exchange extends HttpRequest {
   body: Uint8Array;
   droppedBytes: number | undefined;
   respond(response: HttpResponse, closesConnection?: boolean): void;
@@ -25,8 +25,6 @@ export interface ListenerOptions {
 
 /** Reads requests from connections and writes the responses to them. */
 export interface HttpListener {
-  /** The responses that are still being sent to their clients. */
-  readonly pending: Iterable<PendingResponse>;
   /** Listens on a Unix socket. Rejects if that fails. */
   listen(path: string): Promise<void>;
   /** Stops listening and closes all connections. */

@@ -3,7 +3,7 @@ import { rmSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { silentLogger } from "../../platform/base/index.js";
+import { copyOf, silentLogger } from "../../platform/base/index.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
 import type { HttpRequest, HttpResponse } from "./exchange.js";
 import { HttpServer } from "./http-server.js";
@@ -143,7 +143,7 @@ testEachServer(
       body: (sink) => {
         let next = 0;
         const step = (): void => {
-          while (next < lines.length) if (!sink.write(lines[next++]!)) return;
+          while (next < lines.length) if (!sink.write(copyOf(lines[next++]!))) return;
           sink.end();
         };
         sink.onDrain(() => {
@@ -177,7 +177,7 @@ testEachServer(
   withTimeout,
   async (server) => {
     const line = Buffer.alloc(1 << 20, "x");
-    server.routes.set("/line", () => ({ status: 200, headers: [], body: (sink) => void sink.write(line) }));
+    server.routes.set("/line", () => ({ status: 200, headers: [], body: (sink) => void sink.write(copyOf(line)) }));
     const reader = server.read("GET /line HTTP/1.1\r\nHost: x\r\n\r\n");
     reader.socket.pause();
     while (server.unsent.total === 0) await new Promise((resolve) => setImmediate(resolve));
@@ -192,7 +192,7 @@ testEachServer(
   withTimeout,
   async (server) => {
     const body = Buffer.alloc(3 << 20, "abcdefg");
-    server.routes.set("/long", () => ({ status: 200, headers: [], body }));
+    server.routes.set("/long", () => ({ status: 200, headers: [], body: copyOf(body) }));
     const request = "GET /long HTTP/1.1\r\nHost: x\r\n\r\n";
     const reader = server.read(request);
     reader.socket.on("data", () => {
@@ -217,7 +217,7 @@ testEachServer(
   withTimeout,
   async (server) => {
     const body = Buffer.alloc(3 << 20, "x");
-    server.routes.set("/kept", () => ({ status: 200, headers: [], body }));
+    server.routes.set("/kept", () => ({ status: 200, headers: [], body: copyOf(body) }));
     server.routes.set("/short", () => ({ status: 200, headers: [], body: "short" }));
     const readers: Reader[] = [];
     let rejected = 0;
@@ -319,7 +319,7 @@ describe("a client may pause for a long time", { ...withTimeout, concurrency: tr
   testEachServer("while sending its body or reading the response", withTimeout, async (server) => {
     const long = Buffer.alloc(4 << 20, "y");
     server.routes.set("/echo", ({ body }) => ({ status: 200, headers: [], body }));
-    server.routes.set("/slow", () => ({ status: 200, headers: [], body: long }));
+    server.routes.set("/slow", () => ({ status: 200, headers: [], body: copyOf(long) }));
     const sender = server.read("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhello");
     const reader = server.read("GET /slow HTTP/1.1\r\nHost: x\r\n\r\n");
     await reader.until(() => reader.length > 0);
@@ -335,7 +335,11 @@ describe("a client may pause for a long time", { ...withTimeout, concurrency: tr
   testEachServer("while sending a request stream or reading a response stream", withTimeout, async (server) => {
     const received: string[] = [];
     const long = Buffer.alloc(4 << 20, "y");
-    server.routes.set("/pieces/answers", () => ({ status: 200, headers: [], body: (sink) => void sink.write(long) }));
+    server.routes.set("/pieces/answers", () => ({
+      status: 200,
+      headers: [],
+      body: (sink) => void sink.write(copyOf(long)),
+    }));
     // Write small parts until one blocks, so that the remainder is buffered only by uWebSockets.js.
     server.routes.set("/pieces/parts", () => ({
       status: 200,

@@ -49,9 +49,7 @@ export class HttpServer {
 
   async listen(path: string): Promise<void> {
     await this.#listener.listen(path);
-    const checkSlowClients = (): void => {
-      for (const { pending } of this.#listeners) this.#options.unsent.check(pending, performance.now());
-    };
+    const checkSlowClients = (): void => this.#options.unsent.check(performance.now());
     this.#timer ??= setInterval(checkSlowClients, slowClientCheckMs).unref();
   }
 
@@ -62,11 +60,7 @@ export class HttpServer {
 
   close(): void {
     clearInterval(this.#timer);
-    for (const listener of this.#listeners) listener.close();
-  }
-
-  get #listeners(): ReadonlySet<HttpListener> {
-    return new Set([this.#listener, this.#nodeListener]);
+    for (const listener of new Set([this.#listener, this.#nodeListener])) listener.close();
   }
 
   #accept(exchange: Exchange): void {

@@ -12,7 +12,7 @@ import {
   silentLogger,
   type ThreadProfile,
 } from "../../platform/base/index.js";
-import { auditCall, CallFlag, ReplyKind, setGatewayUnsentBytes } from "../../platform/native/index.js";
+import { auditCall, CallFlag, gatewayResponseBytes, ReplyKind } from "../../platform/native/index.js";
 import { encodeRangeRequest } from "../../proto/index.js";
 import { readBytesMax } from "../../client/concurrency/index.js";
 import { CallClient, type Submit } from "./call-client.js";
@@ -86,6 +86,7 @@ export class HttpService {
     this.#counter = new GatewayCounter(data.served.length, data.history?.counts);
     const { thread = 0, samplesLoad } = data;
     const audit = data.isAudited ? auditCall : undefined;
+    const unsent = new UnsentBytes({ ...unsentBytesDefaults, shared: gatewayResponseBytes(thread) });
     this.client = new CallClient(submit, {
       callsMax,
       counter: this.#counter,
@@ -93,6 +94,7 @@ export class HttpService {
       samplesLoad,
       thread,
       sequence: data.history?.sequence,
+      onBuffered: (bytes) => unsent.expect(bytes),
     });
     const logger = new PortLogger(send, data.logsDebug);
     const { messageBytesMax, served, slowAfterMs, logsDebug } = data;
@@ -111,7 +113,7 @@ export class HttpService {
       logger,
       messageBytesMax,
       bodyBytesMax: jsonGrowthMax * messageBytesMax,
-      unsent: new UnsentBytes({ ...unsentBytesDefaults, report: (bytes) => setGatewayUnsentBytes(thread, bytes) }),
+      unsent,
     };
     const handlers = this.#probes(logger);
     this.#server = new HttpServer({ ...shared, handlers: this.#router(handlers, logger) });

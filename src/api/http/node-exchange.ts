@@ -7,7 +7,8 @@ import { ErrTooManyRequests } from "../../proto/errors/index.js";
 import { type BodySink, type HttpRequest, type HttpResponse, lengthPrefix, statusTexts } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";
 import type { Exchange } from "./http-listener.js";
-import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
+import type { UnsentBytes } from "./unsent-bytes.js";
+import { UnsentMessages } from "./unsent-messages.js";
 
 const noBody = new Uint8Array(0);
 /** A larger response body counts as unsent data until the client has consumed it. */
@@ -46,13 +47,6 @@ export function headOf(request: IncomingMessage): HttpRequest {
   };
 }
 
-/** State shared by all exchanges of a listener. */
-interface NodeExchangeShared {
-  /** The exchanges whose response is being sent at the client's pace. */
-  readonly pending: Set<PendingResponse>;
-  readonly unsent: UnsentBytes;
-}
-
 export class NodeExchange implements Exchange {
   readonly method: string;
   readonly path: string;
@@ -62,15 +56,15 @@ export class NodeExchange implements Exchange {
   readonly header: HttpRequest["header"];
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
-  readonly #shared: NodeExchangeShared;
+  readonly #unsent: UnsentBytes;
   readonly #disconnectCallbacks: (() => void)[] = [];
   #isDisconnected = false;
   #stream: NodeStream | undefined;
 
-  constructor(request: IncomingMessage, response: ServerResponse, shared: NodeExchangeShared) {
+  constructor(request: IncomingMessage, response: ServerResponse, unsent: UnsentBytes) {
     this.#request = request;
     this.#response = response;
-    this.#shared = shared;
+    this.#unsent = unsent;
     const { method, path, query, header } = headOf(request);
     this.method = method;
     this.path = path;
@@ -101,7 +95,7 @@ export class NodeExchange implements Exchange {
     }
     const bytes = typeof body === "string" ? Buffer.from(body) : body;
     const isLong = this.method !== "HEAD" && bytes.length > smallBodyBytesMax;
-    if (isLong && !this.#shared.unsent.hasCapacity) return this.respond(errorResponse(new ErrTooManyRequests()));
+    if (isLong && !this.#unsent.hasCapacity) return this.respond(errorResponse(new ErrTooManyRequests()));
     this.#writeHead(status, [...fields, ["Content-Length", `${bytes.length}`]]);
     if (!isLong) {
       this.#response.end(bytes);
@@ -112,14 +106,6 @@ export class NodeExchange implements Exchange {
     stream.end();
   }
 
-  pollSentBytes(): number {
-    return this.#stream?.pollSentBytes() ?? Number.POSITIVE_INFINITY;
-  }
-
-  disconnect(): void {
-    this.#response.destroy();
-  }
-
   #writeHead(status: number, headers: HttpResponse["headers"]): void {
     // Otherwise Node adds keep-alive headers, which Go does not send to HTTP/1.1 clients.
     this.#response.removeHeader("Connection");
@@ -128,14 +114,12 @@ export class NodeExchange implements Exchange {
   }
 
   #startStream(): NodeStream {
-    const { pending, unsent } = this.#shared;
-    pending.add(this);
-    return (this.#stream = new NodeStream(this.#response, (bytes) => unsent.change(bytes)));
+    const messages = new UnsentMessages(this.#unsent, () => this.#response.destroy());
+    return (this.#stream = new NodeStream(this.#response, messages));
   }
 
   /** Called when the response has been sent or the client has disconnected. */
   #closed(): void {
-    this.#shared.pending.delete(this);
     this.#stream?.abandon();
     if (this.#response.writableFinished) return;
     this.#isDisconnected = true;
@@ -146,20 +130,17 @@ export class NodeExchange implements Exchange {
 /** A response body that is written at the pace at which the client reads it. */
 class NodeStream implements BodySink {
   readonly #response: ServerResponse;
-  /** Reports a change in the number of buffered bytes, which is negative when they are released. */
-  readonly #onBufferedChange: (bytes: number) => void;
+  readonly #unsent: UnsentMessages;
   readonly #waiting: Uint8Array[] = [];
-  #bufferedBytes = 0;
-  #sentBytes = 0;
   /** True while the socket is applying backpressure. */
   #isFull = false;
   #endRequested = false;
   #isClosed = false;
   #onDrain: () => void = () => {};
 
-  constructor(response: ServerResponse, onBufferedChange: (bytes: number) => void) {
+  constructor(response: ServerResponse, unsent: UnsentMessages) {
     this.#response = response;
-    this.#onBufferedChange = onBufferedChange;
+    this.#unsent = unsent;
     response.on("drain", () => this.#drained());
   }
 
@@ -172,7 +153,7 @@ class NodeStream implements BodySink {
   send(bytes: Uint8Array): boolean {
     if (this.#isClosed) return true;
     for (let at = 0; at < bytes.length; at += partBytesMax) this.#waiting.push(bytes.subarray(at, at + partBytesMax));
-    this.#addBuffered(bytes.length);
+    this.#unsent.add(bytes);
     this.#pump();
     return !this.#isFull;
   }
@@ -190,41 +171,19 @@ class NodeStream implements BodySink {
   abandon(): void {
     this.#isClosed = true;
     this.#waiting.length = 0;
-    this.#addBuffered(-this.#bufferedBytes);
-  }
-
-  /**
-   * Returns the number of bytes sent since the last call, or Infinity if nothing is buffered, since the client is then
-   * not slow.
-   */
-  pollSentBytes(): number {
-    const sent = this.#sentBytes;
-    this.#sentBytes = 0;
-    return this.#bufferedBytes === 0 ? Number.POSITIVE_INFINITY : sent;
-  }
-
-  #addBuffered(bytes: number): void {
-    this.#bufferedBytes += bytes;
-    this.#onBufferedChange(bytes);
+    this.#unsent.abandon();
   }
 
   #pump(): void {
     let count = 0;
     while (!this.#isFull && count < this.#waiting.length) {
       const part = this.#waiting[count++]!;
-      this.#isFull = !this.#response.write(part, () => this.#onSent(part.length));
+      this.#isFull = !this.#response.write(part, () => this.#unsent.sent(part.length));
     }
     this.#waiting.splice(0, count);
     if (this.#waiting.length > 0 || !this.#endRequested || this.#isClosed) return;
     this.#isClosed = true;
     this.#response.end();
-  }
-
-  #onSent(bytes: number): void {
-    // After `abandon`, the bytes have already been released.
-    if (this.#bufferedBytes === 0) return;
-    this.#sentBytes += bytes;
-    this.#addBuffered(-bytes);
   }
 
   #drained(): void {

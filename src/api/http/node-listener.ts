@@ -9,11 +9,9 @@ import type { WebSocketServer } from "ws";
 import type { HttpListener, ListenerOptions } from "./http-listener.js";
 import { headOf, NodeExchange, nodeServerOptions, renamedUpgradeHeader } from "./node-exchange.js";
 import { NodeWebSocket } from "./node-web-socket.js";
-import type { PendingResponse } from "./unsent-bytes.js";
 import { type SocketData, webSocketBehavior } from "./web-socket.js";
 
 export class NodeListener implements HttpListener {
-  readonly pending = new Set<PendingResponse>();
   readonly #options: ListenerOptions;
   #server: Promise<Server> | undefined;
   readonly #behavior: ReturnType<typeof webSocketBehavior>;
@@ -52,7 +50,7 @@ export class NodeListener implements HttpListener {
     const server = createServer(
       { ...nodeServerOptions, shouldUpgradeCallback } as ServerOptions,
       (request, response) => {
-        accept(new NodeExchange(request, response, { pending: this.pending, unsent }));
+        accept(new NodeExchange(request, response, unsent));
       },
     );
     server.on("upgrade", (request, socket, rest) => {

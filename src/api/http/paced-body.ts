@@ -10,6 +10,7 @@
  * Invariant: uWebSockets.js buffers at most two parts of a stream. The rest is queued here.
  */
 import { type BodySink, lengthPrefix } from "./exchange.js";
+import type { UnsentMessages } from "./unsent-messages.js";
 import type { UwsResponse } from "./uws.js";
 
 /** Maximum size of a part. With its chunk framing, it fits in uWebSockets.js's 16 KiB cork buffer. */
@@ -20,8 +21,7 @@ interface PacedStreamOptions {
   readonly headBytes: number;
   /** Called when the response has ended and must no longer be used. */
   readonly ended: () => void;
-  /** Reports a change in the number of bytes queued here, which is negative when they are released. */
-  readonly changed: (bytes: number) => void;
+  readonly unsent: UnsentMessages;
 }
 
 /** A streamed response body that is written at the client's pace. It is safe to write to it from any callback. */
@@ -36,15 +36,15 @@ export class PacedStream implements BodySink {
   #wasFull = false;
   #endRequested = false;
   readonly #ended: () => void;
-  readonly #changed: (bytes: number) => void;
+  readonly #unsent: UnsentMessages;
   #isClosed = false;
   #drained: () => void = () => {};
 
-  constructor(response: UwsResponse, { headBytes, ended, changed }: PacedStreamOptions) {
+  constructor(response: UwsResponse, { headBytes, ended, unsent }: PacedStreamOptions) {
     this.#response = response;
     this.#corkedBytes = headBytes;
     this.#ended = ended;
-    this.#changed = changed;
+    this.#unsent = unsent;
     this.#schedule();
     response.onWritable(() => {
       this.#writable();
@@ -63,7 +63,8 @@ export class PacedStream implements BodySink {
       for (let at = 0; at < message.length; at += partBytesMax) {
         this.#waiting.push(message.subarray(at, at + partBytesMax));
       }
-      this.#changed(bytes);
+      this.#unsent.add(head);
+      this.#unsent.add(message);
     }
     this.#schedule();
     this.#wasFull = this.#isFull || this.#waiting.length > 0;
@@ -82,7 +83,7 @@ export class PacedStream implements BodySink {
   /** Discards the queued data. Called when the client has disconnected, which invalidates the response. */
   abandon(): void {
     this.#isClosed = true;
-    this.#changed(-this.#waiting.splice(0).reduce((sum, { length }) => sum + length, 0));
+    this.#waiting.length = 0;
   }
 
   /** Schedules the remaining writes outside any uWebSockets.js callback, where a cork contains only one part. */
@@ -116,7 +117,7 @@ export class PacedStream implements BodySink {
       this.#corkedBytes = 0;
     }
     this.#waiting.splice(0, count);
-    if (bytes > 0) this.#changed(-bytes);
+    if (bytes > 0) this.#unsent.sent(bytes);
     if (this.#waiting.length > 0) return;
     if (this.#endRequested) {
       this.#isClosed = true;

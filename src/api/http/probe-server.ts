@@ -38,10 +38,10 @@ export class ProbeServer {
     const read = (isSerializable: boolean): HealthRead => cancelable(options.read(isSerializable));
     const handlers = probeHandlers({ ...options, read }, options.alarmBoard);
     this.#router = new Router({ ...options, gateway: undefined, handlers });
-    const shared = { pending: new Set<NodeExchange>(), unsent: new UnsentBytes(unsentBytesDefaults) };
+    const unsent = new UnsentBytes(unsentBytesDefaults);
     this.#server = createServer(
       { ...nodeServerOptions, connectionsCheckingInterval: neverMs },
-      (request, response) => void this.#respond(new NodeExchange(request, response, shared)),
+      (request, response) => void this.#respond(new NodeExchange(request, response, unsent)),
     );
   }
 

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { gatewayResponseBytes } from "../../platform/native/index.js";
 import { UnsentBytes } from "./unsent-bytes.js";
 
 const options = { bytesMax: 100, stallBytesMin: 10, stallMs: 30_000 };
@@ -16,35 +18,51 @@ const fakeResponse = (bytesPerCheck: number) => ({
   },
 });
 
-test("reports its bytes so that ranges wait, and discards responses only if all threads are far beyond the limit", () => {
-  let [own, others] = [0, 0];
-  const report = (bytes: number): number => (own = bytes) + others;
-  const unsent = new UnsentBytes({ bytesMax: 1000, stallBytesMin: 1, stallMs: 1, report });
+test("discards responses only if the unsent bytes of all threads are far beyond the limit", () => {
+  const [unsent, other] = [0, 1].map(
+    (thread) => new UnsentBytes({ ...options, bytesMax: 1000, shared: gatewayResponseBytes(thread) }),
+  ) as [UnsentBytes, UnsentBytes];
+  const state = (): unknown => [unsent.total, unsent.hasCapacity];
   unsent.change(3999);
-  assert.deepEqual([own, unsent.hasCapacity], [3999, true]);
-  unsent.change(1);
-  assert.deepEqual([own, unsent.hasCapacity], [4000, false]);
-  unsent.change(-1);
-  assert.deepEqual([own, unsent.hasCapacity], [3999, true]);
-  others = 1;
-  assert.ok(!unsent.hasCapacity);
+  assert.deepEqual(state(), [3999, true]);
+  other.change(0, 5000);
+  assert.deepEqual(state(), [8999, true]);
+  other.change(1, -5000);
+  assert.deepEqual(state(), [4000, false]);
+  unsent.change(-3999);
+  assert.deepEqual(state(), [1, true]);
 });
 
-test("disconnects a stalled reader although another server checks its own clients in between", () => {
+test("a reader that has caught up gets the full time for its next response", () => {
   const unsent = new UnsentBytes(options);
-  const stalled = fakeResponse(0);
+  const reader = fakeResponse(0);
   unsent.change(100);
-  unsent.check([stalled], 0);
-  unsent.check([], 1);
-  unsent.check([stalled], 30_000);
-  assert.ok(stalled.isDisconnected);
+  unsent.pending.add(reader);
+  unsent.check(0);
+  unsent.settle(reader);
+  unsent.pending.add(reader);
+  unsent.check(30_000);
+  assert.ok(!reader.isDisconnected);
+  unsent.check(60_000);
+  assert.ok(reader.isDisconnected);
+});
+
+test("an expected response makes ranges wait for one iteration, and does not use up the capacity", async () => {
+  const unsent = new UnsentBytes(options);
+  unsent.expect(300);
+  unsent.expect(200);
+  assert.deepEqual([unsent.total, unsent.hasCapacity], [500, true]);
+  unsent.change(30);
+  await setImmediate();
+  assert.equal(unsent.total, 30);
 });
 
 test("disconnects a slow reader after a while if more than half of the limit is buffered", () => {
   const unsent = new UnsentBytes(options);
   const [idle, slow, quick, late] = [fakeResponse(0), fakeResponse(1), fakeResponse(10), fakeResponse(0)];
   const check = (seconds: number, responses = [idle, slow, quick]): boolean[] => {
-    unsent.check(responses, seconds * 1000);
+    for (const response of responses) unsent.pending.add(response);
+    unsent.check(seconds * 1000);
     return responses.map(({ isDisconnected }) => isDisconnected);
   };
   unsent.change(50);

@@ -1,9 +1,10 @@
 /**
- * Accounts for the response data that is buffered for slow clients, across all threads. At the limit, the apply
- * thread makes large ranges wait. Above half of the limit, clients that read too slowly are disconnected, much as the
- * edge does for gRPC.
+ * Accounts for the memory of responses that clients have not read, across all threads. At the limit, the apply thread
+ * makes large ranges wait. Above half of the limit, clients that read too slowly are disconnected, much as the edge
+ * does for gRPC.
  */
 import { bufferBytes } from "../../platform/base/index.js";
+import type { ResponseBytes } from "../../platform/native/index.js";
 
 /** A response that is still being sent. */
 export interface PendingResponse {
@@ -18,8 +19,8 @@ interface UnsentBytesOptions {
   /** While more than half of `bytesMax` is buffered, each client must read this many bytes within `stallMs`. */
   readonly stallBytesMin: number;
   readonly stallMs: number;
-  /** Publishes this thread's bytes, and returns the total of all threads. */
-  readonly report?: (bytes: number) => number;
+  /** Omitted if only this thread counts. */
+  readonly shared?: ResponseBytes;
 }
 
 /**
@@ -36,8 +37,14 @@ export const unsentBytesDefaults: UnsentBytesOptions = {
 };
 
 export class UnsentBytes {
+  /** The responses that have unsent bytes. */
+  readonly pending = new Set<PendingResponse>();
   readonly #options: UnsentBytesOptions;
-  #ownBytes = 0;
+  #unsentBytes = 0;
+  /** Memory in addition to the unsent bytes: expected responses, and the sent parts of incomplete messages. */
+  #otherBytes = 0;
+  /** The bytes passed to `expect` in this iteration of the event loop. */
+  #expectedBytes = 0;
   /**
    * For each response, the start of its current stall window and the bytes sent since. Tracked only above half of the
    * limit.
@@ -49,26 +56,41 @@ export class UnsentBytes {
   }
 
   get total(): number {
-    return this.#options.report?.(this.#ownBytes) ?? this.#ownBytes;
+    return this.#options.shared?.total(false) ?? this.#unsentBytes + this.#otherBytes;
   }
 
-  /** Whether another large response may be buffered. */
+  /** Whether another large response may be buffered. Only unsent bytes count, so no response is in its own way. */
   get hasCapacity(): boolean {
-    return this.total < overflowRatio * this.#options.bytesMax;
+    return (this.#options.shared?.total(true) ?? this.#unsentBytes) < overflowRatio * this.#options.bytesMax;
   }
 
-  /** Adjusts the total by `bytes`, which is negative when data is released. */
-  change(bytes: number): void {
-    if (bytes === 0) return;
-    this.#ownBytes += bytes;
-    this.#options.report?.(this.#ownBytes);
+  /** Adjusts the total. The numbers are negative when data is released. */
+  change(unsentBytes: number, otherBytes = 0): void {
+    this.#unsentBytes += unsentBytes;
+    this.#otherBytes += otherBytes;
+    this.#options.shared?.set(this.#unsentBytes, this.#otherBytes);
   }
 
-  /** Disconnects stalled clients if too much is buffered. Each pending response must be passed every few seconds. */
-  check(responses: Iterable<PendingResponse>, nowMs: number): void {
+  /**
+   * Counts bytes that are about to become a response, until the end of this iteration of the event loop. Otherwise the
+   * apply thread would build further large responses while this thread converts one to JSON.
+   */
+  expect(bytes: number): void {
+    if (this.#expectedBytes === 0) {
+      setImmediate(() => {
+        this.change(0, -this.#expectedBytes);
+        this.#expectedBytes = 0;
+      });
+    }
+    this.#expectedBytes += bytes;
+    this.change(0, bytes);
+  }
+
+  /** Disconnects stalled clients if too much is buffered. Must be called every few seconds. */
+  check(nowMs: number): void {
     const { bytesMax, stallBytesMin, stallMs } = this.#options;
     const isUnderPressure = this.total > bytesMax / 2;
-    for (const response of responses) {
+    for (const response of this.pending) {
       const sent = response.pollSentBytes();
       const before = this.#stallWindows.get(response);
       this.#stallWindows.delete(response);
@@ -80,5 +102,11 @@ export class UnsentBytes {
       else if (nowMs - ms < stallMs) this.#stallWindows.set(response, { ms, bytes: sentInWindow });
       else response.disconnect();
     }
+  }
+
+  /** Called when a client has read everything, and so is not slow. */
+  settle(response: PendingResponse): void {
+    this.pending.delete(response);
+    this.#stallWindows.delete(response);
   }
 }

@@ -9,7 +9,8 @@ import { BodyChunks, type ChunkHandler } from "./body-chunks.js";
 import { type HttpRequest, type HttpResponse, statusTexts, type StreamBody } from "./exchange.js";
 import { errorResponse } from "./gateway-status.js";
 import { PacedStream, sendPaced } from "./paced-body.js";
-import type { PendingResponse, UnsentBytes } from "./unsent-bytes.js";
+import type { UnsentBytes } from "./unsent-bytes.js";
+import { UnsentMessages } from "./unsent-messages.js";
 import type { UwsRequest, UwsResponse } from "./uws.js";
 
 /**
@@ -54,7 +55,7 @@ interface ExchangeShared {
 }
 
 /** One uWebSockets.js request and its response. */
-export class UwsExchange implements HttpRequest, PendingResponse {
+export class UwsExchange implements HttpRequest {
   readonly method: string;
   readonly path: string;
   readonly query: string;
@@ -66,13 +67,10 @@ export class UwsExchange implements HttpRequest, PendingResponse {
   readonly #response: UwsResponse;
   readonly #pending: Set<UwsExchange>;
   readonly #unsent: UnsentBytes;
-  /** This response's share of the total in `#unsent`. */
-  #unsentBytes = 0;
-  #sentBytes = 0;
+  /** Set once the response is being sent at the client's pace. */
+  #messages: UnsentMessages | undefined;
   readonly #disconnectCallbacks: (() => void)[] = [];
   #isDisconnected = false;
-  /** True if the response is being sent at the client's pace. */
-  #isSending = false;
   readonly #chunks: BodyChunks;
 
   constructor(response: UwsResponse, request: UwsRequest, { pending, unsent, bodyBytesMax }: ExchangeShared) {
@@ -126,7 +124,7 @@ export class UwsExchange implements HttpRequest, PendingResponse {
 
   /** Called when the whole request body has arrived. */
   bodyEnded(): void {
-    if (!this.#isSending) this.#pending.delete(this);
+    if (this.#messages === undefined) this.#pending.delete(this);
   }
 
   /** Resets uWebSockets.js's idle timeout for this connection. */
@@ -162,32 +160,19 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     });
   }
 
-  pollSentBytes(): number {
-    const sent = this.#sentBytes;
-    this.#sentBytes = 0;
-    // A client with nothing buffered is not slow.
-    return this.#unsentBytes === 0 ? Number.POSITIVE_INFINITY : sent;
-  }
-
   disconnect(): void {
     this.#response.close();
-  }
-
-  #addUnsent(bytes: number): void {
-    this.#unsentBytes += bytes;
-    this.#unsent.change(bytes);
-    if (bytes < 0) this.#sentBytes -= bytes;
   }
 
   /** Stops tracking the response, which is complete or aborted. */
   #release(): void {
     this.#pending.delete(this);
-    this.#addUnsent(-this.#unsentBytes);
+    this.#messages?.abandon();
   }
 
-  #markSending(): void {
-    this.#isSending = true;
+  #startSending(): UnsentMessages {
     this.#pending.add(this);
+    return (this.#messages = new UnsentMessages(this.#unsent, () => this.disconnect()));
   }
 
   /** Writes the status line and headers, and returns their approximate size in bytes. */
@@ -198,11 +183,11 @@ export class UwsExchange implements HttpRequest, PendingResponse {
   }
 
   #sendLong(body: Uint8Array): void {
-    this.#markSending();
-    this.#addUnsent(body.length);
+    const messages = this.#startSending();
+    messages.add(body);
     sendPaced(this.#response, body, (bytes) => {
-      this.#addUnsent(-bytes);
-      if (this.#unsentBytes === 0) this.#release();
+      messages.sent(bytes);
+      if (messages.bytes === 0) this.#release();
     });
   }
 
@@ -210,9 +195,8 @@ export class UwsExchange implements HttpRequest, PendingResponse {
     const stream = new PacedStream(this.#response, {
       headBytes,
       ended: () => this.#release(),
-      changed: (bytes) => this.#addUnsent(bytes),
+      unsent: this.#startSending(),
     });
-    this.#markSending();
     this.onDisconnect(() => stream.abandon());
     body(stream);
   }

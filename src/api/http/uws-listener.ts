@@ -19,7 +19,7 @@ export class UwsListener implements HttpListener {
    * The exchanges whose client is still sending its request or reading the response. uWebSockets.js does not report
    * when the client has received everything.
    */
-  readonly pending = new Set<UwsExchange>();
+  readonly #pending = new Set<UwsExchange>();
   readonly #uws: Uws;
   readonly #options: ListenerOptions;
   readonly #app: UwsApp;
@@ -49,7 +49,7 @@ export class UwsListener implements HttpListener {
     if (!socket) throw new Error(`cannot listen for HTTP on ${path}`);
     this.#sockets.push(socket);
     this.#timer ??= setInterval(() => {
-      for (const exchange of this.pending) exchange.resetIdleTimeout();
+      for (const exchange of this.#pending) exchange.resetIdleTimeout();
     }, idleResetIntervalMs).unref();
   }
 
@@ -62,7 +62,7 @@ export class UwsListener implements HttpListener {
 
   #exchange(response: UwsResponse, request: UwsRequest): UwsExchange {
     const { bodyBytesMax, unsent } = this.#options;
-    return new UwsExchange(response, request, { pending: this.pending, unsent, bodyBytesMax });
+    return new UwsExchange(response, request, { pending: this.#pending, unsent, bodyBytesMax });
   }
 
   #accept(response: UwsResponse, exchange: UwsExchange): void {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { BodySink, HttpRequest, HttpResponse } from "./exchange.js";
+import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
 import type { UwsWebSocket } from "./uws.js";
 import { webSocketBehavior, type SocketData } from "./web-socket.js";
 
@@ -49,7 +50,9 @@ function open(
 ) {
   const socket = new Socket(headers, bodyUse);
   const requests: HttpRequest[] = [];
+  const unsent = new UnsentBytes(unsentBytesDefaults);
   const behavior = webSocketBehavior({
+    unsent,
     bodyBytesMax: 100,
     handle: (request) => {
       requests.push(request);
@@ -59,7 +62,7 @@ function open(
   behavior.open(socket);
   const feed = (text: string): void =>
     behavior.message(socket, new Uint8Array(Buffer.from(text)).buffer as ArrayBuffer, false);
-  return { socket, requests, behavior, feed };
+  return { socket, requests, behavior, feed, unsent };
 }
 
 test("reads the token from the subprotocols or, preferably, a cookie, and drops other headers", () => {
@@ -153,4 +156,21 @@ test("a single-request call receives the first object, or the invalid input", as
     await nextIteration();
     assert.deepEqual([socket.sent, socket.isClosed], [["line", "other"], true]);
   }
+});
+
+test("counts a response as unsent until the client has read it or has disconnected", async () => {
+  let sink: BodySink | undefined;
+  const response: HttpResponse = { status: 200, headers: [], body: (given) => (sink = given) };
+  const { socket, behavior, unsent } = open({}, { response });
+  await nextIteration();
+  socket.buffered = 1004;
+  sink!.write(Buffer.alloc(1000));
+  socket.buffered += 54;
+  sink!.write(Buffer.alloc(50));
+  assert.deepEqual([unsent.total, unsent.pending.size], [1050, 1]);
+  socket.buffered = 20;
+  behavior.drain(socket);
+  assert.equal(unsent.total, 50);
+  behavior.close(socket, 1006, new ArrayBuffer(0));
+  assert.deepEqual([unsent.total, unsent.pending.size], [0, 0]);
 });

@@ -12,6 +12,8 @@ import { copyOf } from "../../platform/base/index.js";
 import { BodyChunks, type ChunkHandler } from "./body-chunks.js";
 import type { BodySink, BodyUse, HttpRequest, HttpResponse, StreamBody } from "./exchange.js";
 import { JsonStream } from "./json-stream.js";
+import type { UnsentBytes } from "./unsent-bytes.js";
+import { UnsentMessages } from "./unsent-messages.js";
 import type { UwsWebSocket, UwsWebSocketBehavior } from "./uws.js";
 
 /** The headers of the upgrade request that the router checks again. All others are dropped. */
@@ -31,10 +33,12 @@ interface WebSocketOptions {
   readonly handle: (request: HttpRequest) => Promise<HttpResponse | undefined>;
   /** Maximum size of a WebSocket message, and of a request. */
   readonly bodyBytesMax: number;
+  readonly unsent: UnsentBytes;
 }
 
 /** Returns the uWebSockets.js settings and handlers for the gateway's sockets, except for the upgrade handler. */
-export function webSocketBehavior({ handle, bodyBytesMax }: WebSocketOptions): UwsWebSocketBehavior<SocketData> {
+export function webSocketBehavior(options: WebSocketOptions): UwsWebSocketBehavior<SocketData> {
+  const { handle, bodyBytesMax } = options;
   return {
     maxPayloadLength: bodyBytesMax,
     idleTimeout: 0,
@@ -42,7 +46,7 @@ export function webSocketBehavior({ handle, bodyBytesMax }: WebSocketOptions): U
     sendPingsAutomatically: false,
     open: (socket) => {
       const data = socket.getUserData();
-      data.exchange = new SocketExchange(socket, data, bodyBytesMax);
+      data.exchange = new SocketExchange(socket, data, options);
       data.exchange.run(handle);
     },
     message: (socket, message) => socket.getUserData().exchange?.feed(new Uint8Array(message)),
@@ -61,12 +65,14 @@ class SocketExchange implements HttpRequest {
   readonly #data: SocketData;
   readonly #bodyBytesMax: number;
   readonly #chunks: BodyChunks;
+  readonly #unsent: UnsentMessages;
   #isDisconnected = false;
   #closesWhenDrained = false;
   readonly #disconnectCallbacks: (() => void)[] = [];
   #onDrain: () => void = () => {};
 
-  constructor(socket: UwsWebSocket<SocketData>, data: SocketData, bodyBytesMax: number) {
+  constructor(socket: UwsWebSocket<SocketData>, data: SocketData, { bodyBytesMax, unsent }: WebSocketOptions) {
+    this.#unsent = new UnsentMessages(unsent, () => socket.close());
     this.#socket = socket;
     this.#data = data;
     this.#bodyBytesMax = bodyBytesMax;
@@ -121,13 +127,14 @@ class SocketExchange implements HttpRequest {
 
   /** Called when buffered data has been sent to the client. */
   drained(): void {
-    if (this.#socket.getBufferedAmount() > 0) return;
+    if (!this.#pollDrained()) return;
     if (this.#closesWhenDrained) this.#socket.close();
     else this.#onDrain();
   }
 
   closed(): void {
     this.#isDisconnected = true;
+    this.#unsent.abandon();
     this.#chunks.discardIfUnread();
     for (const callback of this.#disconnectCallbacks.splice(0)) callback();
   }
@@ -146,7 +153,16 @@ class SocketExchange implements HttpRequest {
   #send(line: Uint8Array): boolean {
     if (this.#isDisconnected) return true;
     this.#socket.send(line.at(-1) === lineEnd ? line.subarray(0, -1) : line, false);
-    return this.#socket.getBufferedAmount() === 0;
+    this.#unsent.add(line);
+    return this.#pollDrained();
+  }
+
+  /** Accounts for what the socket has sent, and returns whether that is everything. */
+  #pollDrained(): boolean {
+    const buffered = this.#socket.getBufferedAmount();
+    // The socket also counts the headers of frames.
+    this.#unsent.sent(Math.max(0, this.#unsent.bytes - buffered));
+    return buffered === 0;
   }
 
   /**
@@ -165,8 +181,9 @@ class SocketExchange implements HttpRequest {
 /** Converts a complete body to a stream with one message per line. */
 function wholeBody(body: Uint8Array | string): StreamBody {
   return (sink) => {
-    const lines = Buffer.from(body).toString().split("\n");
-    for (const line of lines) if (line !== "") sink.write(Buffer.from(line));
+    // A body in bytes is one line of JSON, and may be large.
+    if (typeof body !== "string") sink.write(body);
+    else for (const line of body.split("\n")) if (line !== "") sink.write(Buffer.from(line));
     sink.end();
   };
 }

@@ -5,7 +5,8 @@ import { gatewayCallBit } from "./call-batch.js";
 // The cast is safe because the addon is built from this tree or published with this version.
 const native = addon as {
   setGatewayMailbox(thread: number, handle: number | null): void;
-  setGatewayUnsentBytes(thread: number, bytes: number): number;
+  setGatewayResponseBytes(thread: number, unsentBytes: number, otherBytes: number): void;
+  gatewayResponseBytes(unsentOnly: boolean): number;
   setGatewaySocket(thread: number, path: string | null): void;
   gatewayClients(thread: number): number;
 };
@@ -19,8 +20,20 @@ export function setGatewayMailbox(handle: number | null, thread = 0): void {
   native.setGatewayMailbox(thread, handle);
 }
 
-/** Reports the size of the responses that a thread holds for its clients, and returns the total of all threads. */
-export const setGatewayUnsentBytes: (thread: number, bytes: number) => number = native.setGatewayUnsentBytes;
+/** The memory that the HTTP threads hold for responses. */
+export interface ResponseBytes {
+  /** Publishes this thread's part. */
+  set(unsentBytes: number, otherBytes: number): void;
+  /** Returns the total of all threads, or only its unsent part. */
+  total(unsentOnly: boolean): number;
+}
+
+export function gatewayResponseBytes(thread: number): ResponseBytes {
+  return {
+    set: (unsentBytes, otherBytes) => native.setGatewayResponseBytes(thread, unsentBytes, otherBytes),
+    total: native.gatewayResponseBytes,
+  };
+}
 
 /** Opens a further thread to the JSON gateway's clients or, with null, closes it. */
 export const setGatewaySocket: (thread: number, path: string | null) => void = native.setGatewaySocket;

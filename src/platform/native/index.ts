@@ -86,7 +86,8 @@ export {
   httpThreadsMax,
   setGatewayMailbox,
   setGatewaySocket,
-  setGatewayUnsentBytes,
+  gatewayResponseBytes,
+  type ResponseBytes,
 } from "./gateway.js";
 export { verifyPassword, hashPassword, hashPasswordSync, passwordThreadsMax } from "./password.js";
 export { PeerSockets, type PeerSocket, type PeerSocketListener } from "./peer-sockets.js";

@@ -21,16 +21,16 @@ const JSON_GROWTH: u64 = 4;
 
 static MAILBOXES: RwLock<[Option<Arc<Mailbox>>; HTTP_THREADS_MAX]> =
     RwLock::new([const { None }; HTTP_THREADS_MAX]);
-/// Size of the responses that each thread holds for its clients.
-static UNSENT_BYTES: [AtomicU64; HTTP_THREADS_MAX] =
-    [const { AtomicU64::new(0) }; HTTP_THREADS_MAX];
+/// The memory that each thread holds for responses: their unsent bytes, and the rest.
+static RESPONSE_BYTES: [[AtomicU64; 2]; HTTP_THREADS_MAX] =
+    [const { [const { AtomicU64::new(0) }; 2] }; HTTP_THREADS_MAX];
 /// The balancer of this process.
 pub static BALANCER: Balancer = Balancer::new();
 
 /// Sets the mailbox for replies to a thread's calls.
 pub fn set_gateway_mailbox(thread: usize, mailbox: Option<Arc<Mailbox>>) {
     MAILBOXES.write().unwrap_or_else(PoisonError::into_inner)[thread] = mailbox;
-    UNSENT_BYTES[thread].store(0, Ordering::Relaxed);
+    set_gateway_response_bytes(thread, 0, 0);
 }
 
 /// Sends records to a thread, as one message.
@@ -54,15 +54,18 @@ pub(super) fn send_to_gateway(mut records: &[u8]) {
     }
 }
 
-/// Sets the size of the responses that a thread holds for its clients, and returns the total of all threads.
-pub fn set_gateway_unsent_bytes(thread: usize, bytes: u64) -> u64 {
-    UNSENT_BYTES[thread].store(bytes, Ordering::Relaxed);
-    unsent_bytes()
+/// Sets the memory that a thread holds for responses.
+pub fn set_gateway_response_bytes(thread: usize, unsent_bytes: u64, other_bytes: u64) {
+    let [unsent, other] = &RESPONSE_BYTES[thread];
+    unsent.store(unsent_bytes, Ordering::Relaxed);
+    other.store(other_bytes, Ordering::Relaxed);
 }
 
-fn unsent_bytes() -> u64 {
-    UNSENT_BYTES
+/// Returns the memory that all threads hold for responses, or only their unsent bytes.
+pub fn gateway_response_bytes(unsent_only: bool) -> u64 {
+    RESPONSE_BYTES
         .iter()
+        .flat_map(|counts| &counts[..if unsent_only { 1 } else { 2 }])
         .map(|bytes| bytes.load(Ordering::Relaxed))
         .sum()
 }
@@ -75,7 +78,7 @@ pub(super) fn pending_http_bytes() -> u64 {
         .flatten()
         .map(|mailbox| mailbox.queued_bytes())
         .sum();
-    JSON_GROWTH * queued as u64 + unsent_bytes()
+    JSON_GROWTH * queued as u64 + gateway_response_bytes(false)
 }
 
 /// Keeps the numbers of active gateway clients on the open threads level.

@@ -51,7 +51,9 @@ pub use calls::call_table::MethodKind;
 pub use calls::context::Method;
 pub use calls::limits::Limits;
 pub use counters::{PER_METHOD, TOTALS, VersionCount};
-pub use gateway::{BALANCER, set_gateway_mailbox, set_gateway_unsent_bytes};
+pub use gateway::{
+    BALANCER, gateway_response_bytes, set_gateway_mailbox, set_gateway_response_bytes,
+};
 pub use inbox::Shutdown;
 pub use server::config::{ListenerConfig, ProbeConfig, Tls};
 pub use shared::{gateway_submit, pending_reply_bytes, reply_batch, reply_to_call};
