@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { WebSocket } from "ws";
 import { copyOf, silentLogger } from "../../platform/base/index.js";
 import { createTemporaryDir } from "../../platform/base/temporary-dir.test-support.js";
-import type { HttpRequest, HttpResponse } from "./exchange.js";
+import type { HttpRequest, HttpResponse, StreamBody } from "./exchange.js";
 import { HttpServer } from "./http-server.js";
 import { UnsentBytes, unsentBytesDefaults } from "./unsent-bytes.js";
 import { loadUws, type Uws } from "./uws.js";
@@ -24,7 +26,7 @@ class TestServer {
     const handlers = {
       handle: (request: HttpRequest) => this.routes.get(request.path)!(request),
       bodyOf: ({ path }: { path: string }) => (path.startsWith("/pieces") ? ("pieces" as const) : ("whole" as const)),
-      acceptsWebSocket: () => false,
+      acceptsWebSocket: ({ path }: HttpRequest) => path === "/pieces/socket",
     };
     this.#server = new HttpServer({ uws, handlers, logger: silentLogger, unsent: this.unsent, bodyBytesMax: 1 << 20 });
   }
@@ -39,6 +41,10 @@ class TestServer {
 
   read(request: string): Reader {
     return new Reader(this.#path, request);
+  }
+
+  openWebSocket(path: string): WebSocket {
+    return new WebSocket(`ws+unix:${this.#path}:${path}`);
   }
 }
 
@@ -130,6 +136,28 @@ function lineOf(index: number): Buffer {
 function testEachServer(name: string, options: { timeout?: number }, run: (server: TestServer) => Promise<void>): void {
   for (const server of servers) test(`${server.name}: ${name}`, options, () => run(server));
 }
+
+testEachServer("delivers WebSocket messages that exceed the socket's buffer unchanged", withTimeout, async (server) => {
+  const texts = [20_000, 3 << 20, 10, 1 << 20].map((bytes) => Buffer.alloc(bytes, "abcdefg"));
+  const body: StreamBody = (sink) => {
+    let next = 0;
+    // Each message is written to an idle socket, outside the server's callbacks.
+    const step = (): void => {
+      if (next === texts.length) sink.end();
+      else if (sink.write(copyOf(texts[next++]!))) setImmediate(step);
+    };
+    sink.onDrain(() => setImmediate(step));
+    setImmediate(step);
+  };
+  server.routes.set("/pieces/socket", () => ({ status: 200, headers: [], body }));
+  const received: Buffer[] = [];
+  const socket = server.openWebSocket("/pieces/socket").on("message", (message: Buffer) => received.push(message));
+  await once(socket, "close");
+  assert.deepEqual(
+    texts.map((text, i) => received[i]?.equals(text)),
+    texts.map(() => true),
+  );
+});
 
 testEachServer(
   "delivers every message of a stream to a reader that pauses and resumes, with backpressure",

@@ -49,7 +49,7 @@ export interface UwsWebSocket<Data> {
   /**
    * Returns 0 if the message was buffered, 1 if it was sent, and 2 if it was dropped because of the backpressure limit.
    */
-  send(message: string | Uint8Array, isBinary?: boolean): number;
+  send(message: string | Uint8Array, isBinary: boolean, compress: boolean): number;
   getBufferedAmount(): number;
   /** Closes the socket without a closing handshake, and runs the `close` handler. */
   close(): void;

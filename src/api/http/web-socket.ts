@@ -152,7 +152,9 @@ class SocketExchange implements HttpRequest {
 
   #send(line: Uint8Array): boolean {
     if (this.#isDisconnected) return true;
-    this.#socket.send(line.at(-1) === lineEnd ? line.subarray(0, -1) : line, false);
+    // The sockets negotiate no compression. Requesting it avoids a shortcut for large messages, in which older versions
+    // of uWebSockets.js lose bytes if the socket accepts only a part.
+    this.#socket.send(line.at(-1) === lineEnd ? line.subarray(0, -1) : line, false, true);
     this.#unsent.add(line);
     return this.#pollDrained();
   }
