@@ -45,6 +45,8 @@ async function onEach<T>(all: readonly Deployment[], phase: (each: Deployment) =
 interface Trial {
   readonly schedule: Schedule;
   readonly programs: Programs;
+  /** Number of completed runs of this schedule. */
+  readonly earlierRuns: number;
   /** Receives the members' log output. */
   readonly logDirectory: string | undefined;
 }
@@ -88,11 +90,19 @@ async function measure(schedule: Schedule, deployment: Deployment, stopLoad: () 
   return deployment.result();
 }
 
+/**
+ * Returns the offset of the faults from the clients' periodic calls, which repeat within a second. It differs from run to
+ * run, or a race that a client can lose on either server would always end the same way. For example, `etcd3` deadlocks
+ * if the call that tests its circuit breaker is unary and has a token from before a restart.
+ */
+const phaseMs = ({ schedule, earlierRuns }: Trial): number => ((schedule.seed + earlierRuns) * 618) % 1000;
+
 /** Runs the faults under load. If the start was disturbed, it injects none and returns the reasons. */
-async function runLoad(schedule: Schedule, all: readonly Deployment[]): Promise<Result[] | string> {
+async function runLoad(trial: Trial, all: readonly Deployment[]): Promise<Result[] | string> {
+  const { schedule } = trial;
   const stops = new Map(all.map((each) => [each, startLoad(schedule, each)]));
   try {
-    await delay(warmUpMs);
+    await delay(warmUpMs + phaseMs(trial));
     const problems = (await onEach(all, (each) => each.begin())).flat();
     if (problems.length > 0) return problems.join("; ");
     return await onEach(all, (each) => measure(schedule, each, stops.get(each)!));
@@ -110,7 +120,7 @@ async function runTogether(servers: readonly (keyof Run)[], trial: Trial): Promi
     await onEach(all, (each) => each.startMembers());
     // An adapter exits if one of its first calls times out.
     const started = await onEach(all, (each) => each.startClients(adapters)).catch((error: Error) => error.message);
-    return typeof started === "string" ? started : await runLoad(schedule, all);
+    return typeof started === "string" ? started : await runLoad(trial, all);
   } finally {
     await onEach(all, (each) => each.stop());
     if (logDirectory !== undefined) {

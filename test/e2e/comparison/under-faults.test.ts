@@ -46,7 +46,7 @@ async function runUndisturbed(schedule: Schedule, programs: Programs, earlierRun
   const name = `seed-${schedule.seed}-run-${earlierRuns + 1}`;
   const directory = REPORT === undefined ? undefined : join(REPORT, name);
   for (let start = 0; start < disturbedStartsMax; start++) {
-    const run = await runSchedule({ schedule, programs, logDirectory: directory });
+    const run = await runSchedule({ schedule, programs, earlierRuns, logDirectory: directory });
     if (typeof run === "string") {
       console.log(`${name} starts again, after a disturbance: ${run}`);
       continue;
