@@ -335,6 +335,26 @@ test("a deposed leader fails the proposals that its successor does not have", as
   );
 });
 
+test("a deposed leader keeps waiting for the proposals that it had forwarded to its predecessor", async () => {
+  const harness = new Harness(3);
+  harness.receive("heartbeat", { commit: 3 });
+  harness.propose(7);
+  harness.core.raft.node.campaign();
+  harness.core.raft.pump();
+  for (const isPreVote of [true, false]) {
+    await nextTurn();
+    harness.receive("voteResponse", { from: 3n, term: 3, isPreVote });
+  }
+  await nextTurn();
+  assert.ok(harness.core.isLeader);
+  harness.propose(8);
+  await nextTurn();
+  const entries = [EntryBatch.single({ term: 4, index: 4, type: EntryType.Normal, data: new Uint8Array() })];
+  harness.receive("append", { from: 3n, term: 4, prevIndex: 3, prevTerm: 1, entries, commit: 4 });
+  await nextTurn();
+  assert.deepEqual([...harness.failed.keys()], [8]);
+});
+
 test("sends the ReadIndex for a waiting read as soon as a leader is known", () => {
   const harness = new Harness(3);
   const read = new InternalCallWriter();

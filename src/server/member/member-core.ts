@@ -343,7 +343,7 @@ export class MemberCore implements RaftListener {
   peerExited(id: bigint): void {
     if (id !== this.leader) return;
     this.#leaderExitedMs = this.#dependencies.nowMs();
-    this.requests.proposals.leaderLost();
+    this.requests.proposals.leaderLost(id);
     this.raft.node.leaderExited();
     this.raft.pump();
     this.#dependencies.replies.flush();
@@ -451,7 +451,7 @@ export class MemberCore implements RaftListener {
     if (this.isLeader || wasLeader)
       this.leases.leadershipChanged(this.isLeader, isFailover ? this.symptoms.leaderSilentMs : Infinity);
     if (this.isLeader) this.priority.becameLeader();
-    if (wasLeader) proposals.leaderLost();
+    if (wasLeader) proposals.leaderLost(before);
     this.#dependencies.stateChanged();
     this.#publisher.leaderChanged(leader !== none);
     if (leader !== none) {

@@ -49,11 +49,11 @@ export class Proposals {
   #failedCount = 0;
   /** The term in which the last proposal was made. */
   #term = 0;
-  /**
-   * Proposals whose request sequence number is below this went to a leader that was lost in `#lostTerm` or earlier. 0
-   * if there are none.
-   */
-  #lostBefore = 0;
+  /** The leader that has received all proposals from the request sequence number `#firstSequence` on. */
+  #leader = none;
+  #firstSequence = 0;
+  /** The ranges of request sequence numbers that went to leaders that were lost in `#lostTerm` or earlier. */
+  readonly #lost: (readonly [first: number, end: number])[] = [];
   #lostTerm = 0;
 
   constructor(options: ProposalsOptions) {
@@ -132,9 +132,10 @@ export class Proposals {
     for (const each of held) this.#propose(each);
   }
 
-  /** Called when the leader that received all pending proposals is gone and will not forward them. */
-  leaderLost(): void {
-    this.#lostBefore = this.#options.waiters.endSequence;
+  /** Called when a leader is gone and will not forward its proposals. An earlier leader may still forward its own. */
+  leaderLost(leader: bigint): void {
+    if (leader !== this.#leader) return;
+    this.#lost.push([this.#firstSequence, this.#options.waiters.endSequence]);
     this.#lostTerm = this.#term;
   }
 
@@ -144,10 +145,9 @@ export class Proposals {
    * timing out.
    */
   committedIn(term: number): void {
-    if (this.#lostBefore === 0 || term <= this.#lostTerm) return;
-    const before = this.#lostBefore;
-    this.#lostBefore = 0;
-    this.#options.waiters.failBefore(before, (callId) => this.#failCall(callId, new ErrTimeoutDueToLeaderFail()));
+    if (this.#lost.length === 0 || term <= this.#lostTerm) return;
+    for (const [first, end] of this.#lost.splice(0))
+      this.#options.waiters.failRange(first, end, (callId) => this.#failCall(callId, new ErrTimeoutDueToLeaderFail()));
   }
 
   /** Fails the calls that have timed out. Their proposals may still be applied. */
@@ -167,6 +167,8 @@ export class Proposals {
   #propose({ proposals, startMs }: PendingBatch): void {
     const { node, waiters, timeoutMs } = this.#options;
     this.#term = node.term;
+    if (node.leader !== this.#leader) this.#firstSequence = proposals.firstSequence;
+    this.#leader = node.leader;
     waiters.registerGroup(
       proposals.firstSequence,
       proposals.callIds,

@@ -29,15 +29,16 @@ test("fails an overdue proposal once, after which it resolves to no call", () =>
   assert.equal(waiters.resolve(4), 7);
 });
 
-test("fails only the proposals before a given sequence", () => {
+test("fails only the proposals in a range of sequences", () => {
   const waiters = new Waiters();
   assert.equal(waiters.endSequence, 0);
-  waiters.registerGroup(1, Uint32Array.of(5, 6), 3, 50);
+  waiters.registerGroup(1, Uint32Array.of(4), 2, 40);
+  waiters.registerGroup(2, Uint32Array.of(5, 6), 3, 50);
   const end = waiters.endSequence;
   waiters.registerGroup(9, Uint32Array.of(7), 4, 60);
   const failed: number[] = [];
-  waiters.failBefore(end, (callId) => failed.push(callId));
-  assert.deepEqual([failed, waiters.open, waiters.resolve(9)], [[5, 6], 1, 7]);
+  waiters.failRange(2, end, (callId) => failed.push(callId));
+  assert.deepEqual([failed, waiters.open, waiters.resolve(1), waiters.resolve(9)], [[5, 6], 2, 4, 7]);
 });
 
 test("registers and resolves many groups", () => {

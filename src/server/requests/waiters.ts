@@ -77,25 +77,27 @@ export class Waiters {
 
   /** Fails the calls whose proposals are past their deadline. `onFailed` receives each call ID and its start time. */
   expire(nowMs: number, onFailed: (callId: number, startMs: number) => void): void {
-    this.#failWhile((group) => group.deadlineMs <= nowMs, onFailed);
+    for (let group = this.#groups.first; group !== undefined && group.deadlineMs <= nowMs; group = this.#groups.first)
+      this.#fail(group, onFailed);
   }
 
-  /** Fails the calls that wait for batches of proposals whose first request sequence number is below `sequence`. */
-  failBefore(sequence: number, onFailed: (callId: number, startMs: number) => void): void {
-    this.#failWhile((group) => group.firstSequence < sequence, onFailed);
+  /** Fails the calls that wait for the batches whose first request sequence number is from `first` to before `end`. */
+  failRange(first: number, end: number, onFailed: (callId: number, startMs: number) => void): void {
+    // Failing a group can drop others from the queue.
+    const groups = Array.from({ length: this.#groups.length }, (_, i) => this.#groups.at(i)!);
+    for (const group of groups)
+      if (group.firstSequence >= first && group.firstSequence < end) this.#fail(group, onFailed);
   }
 
-  #failWhile(shouldFail: (group: WaiterGroup) => boolean, onFailed: (callId: number, startMs: number) => void): void {
-    for (let group = this.#groups.first; group !== undefined && shouldFail(group); group = this.#groups.first) {
-      for (let at = 0; at < group.callIds.length; at++) {
-        const callId = group.callIds[at]!;
-        if (callId === resolvedMark) continue;
-        group.callIds[at] = resolvedMark;
-        this.#close(group);
-        if (callId !== noCallMark) onFailed(callId, group.startMs);
-      }
-      this.#dropResolved();
+  #fail(group: WaiterGroup, onFailed: (callId: number, startMs: number) => void): void {
+    for (let at = 0; at < group.callIds.length; at++) {
+      const callId = group.callIds[at]!;
+      if (callId === resolvedMark) continue;
+      group.callIds[at] = resolvedMark;
+      this.#close(group);
+      if (callId !== noCallMark) onFailed(callId, group.startMs);
     }
+    this.#dropResolved();
   }
 
   #find(sequence: number): WaiterGroup | undefined {
