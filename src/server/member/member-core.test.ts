@@ -57,6 +57,17 @@ class Harness extends MemberHarness {
     this.core.receiveAll([message(kind, fields)]);
   }
 
+  async winElection(vote: Partial<MessageOf<"voteResponse">> = {}): Promise<void> {
+    this.core.raft.node.campaign();
+    this.core.raft.pump();
+    for (const isPreVote of [true, false]) {
+      await nextTurn();
+      this.receive("voteResponse", { ...vote, isPreVote });
+    }
+    await nextTurn();
+    assert.ok(this.core.isLeader);
+  }
+
   get hasCampaigned(): boolean {
     return ofKind("voteRequest", this.sent).some(({ isPreVote }) => isPreVote);
   }
@@ -312,15 +323,7 @@ test("fails proposals lost with an exited leader once the next leader commits an
 });
 
 test("a deposed leader fails the proposals that its successor does not have", async () => {
-  const harness = new Harness(3);
-  harness.core.raft.node.campaign();
-  harness.core.raft.pump();
-  await nextTurn();
-  harness.receive("voteResponse", { isPreVote: true });
-  await nextTurn();
-  harness.receive("voteResponse");
-  await nextTurn();
-  assert.ok(harness.core.isLeader);
+  const harness = await startLeader();
   harness.propose(7);
   await nextTurn();
   const entries = [EntryBatch.single({ term: 3, index: 4, type: EntryType.Normal, data: new Uint8Array() })];
@@ -339,14 +342,7 @@ test("a deposed leader keeps waiting for the proposals that it had forwarded to 
   const harness = new Harness(3);
   harness.receive("heartbeat", { commit: 3 });
   harness.propose(7);
-  harness.core.raft.node.campaign();
-  harness.core.raft.pump();
-  for (const isPreVote of [true, false]) {
-    await nextTurn();
-    harness.receive("voteResponse", { from: 3n, term: 3, isPreVote });
-  }
-  await nextTurn();
-  assert.ok(harness.core.isLeader);
+  await harness.winElection({ from: 3n, term: 3 });
   harness.propose(8);
   await nextTurn();
   const entries = [EntryBatch.single({ term: 4, index: 4, type: EntryType.Normal, data: new Uint8Array() })];
@@ -442,14 +438,7 @@ test("a quarantined member knows no leader and does not campaign, even as the so
 
 async function startLeader(flags: readonly string[] = []): Promise<Harness> {
   const harness = new Harness(3, flags);
-  harness.core.raft.node.campaign();
-  harness.core.raft.pump();
-  await nextTurn();
-  harness.receive("voteResponse", { isPreVote: true });
-  await nextTurn();
-  harness.receive("voteResponse");
-  await nextTurn();
-  assert.ok(harness.core.isLeader);
+  await harness.winElection();
   return harness;
 }
 
@@ -605,12 +594,7 @@ test("a leader holds forwarded proposals that it cannot store, until it has spac
     const disk = new FakeDisk(0);
     const harness = new Harness(3, [], disk.space);
     const { core } = harness;
-    core.raft.node.campaign();
-    core.raft.pump();
-    for (const isPreVote of [true, false]) {
-      await nextTurn();
-      harness.receive("voteResponse", { isPreVote });
-    }
+    await harness.winElection();
     await disk.leave(5 << 20);
     const proposal = (bytes: number): Message => {
       const entry = EntryBatch.single({ term: 0, index: 0, type: EntryType.Normal, data: new Uint8Array(bytes) });
