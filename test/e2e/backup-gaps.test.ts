@@ -37,8 +37,10 @@ test("a burst that exceeds the leader's memory for entries leaves no gap", { ski
 });
 
 test("a gap is logged, exported and reported by doctor", { skip }, async (t) => {
-  const { harness, ranges } = await writeWhileStalled(t, 10);
+  const { harness, store, ranges } = await writeWhileStalled(t, 10);
   await harness.member.stop();
+  // A suspended process cannot notice that its parent has exited.
+  process.kill(store, "SIGKILL");
   harness.member = await Member.start(harness.member.options);
   await until(async () => (await readMetric(harness.member.port, "etcd_backup_gaps")) === 1, "the metric is set");
   assert.deepEqual(await ranges(), [
