@@ -409,7 +409,8 @@ test("Hash covers all buckets, except the meta keys that differ between members"
   }
   parts.push(Buffer.from("leasemembersmembers_removedmetaconfState{}"));
   assert.equal(await pair.store.hash(), crc32cByTable(0, Buffer.concat(parts)));
-  pair.write();
+  // A write may only delete keys that do not exist.
+  for (const before = pair.slow.revision; pair.slow.revision === before;) pair.write();
   assert.notEqual(await pair.store.hash(), crc32cByTable(0, Buffer.concat(parts)));
 });
 
