@@ -409,7 +409,7 @@ test("Hash covers all buckets, except the meta keys that differ between members"
   }
   parts.push(Buffer.from("leasemembersmembers_removedmetaconfState{}"));
   assert.equal(await pair.store.hash(), crc32cByTable(0, Buffer.concat(parts)));
-  // A write may only delete keys that do not exist.
+  // A write changes nothing if all its operations delete missing keys.
   for (const before = pair.slow.revision; pair.slow.revision === before;) pair.write();
   assert.notEqual(await pair.store.hash(), crc32cByTable(0, Buffer.concat(parts)));
 });
