@@ -7,6 +7,7 @@ import {
   decodeStatusResponse,
   type StatusResponse,
 } from "../../proto/index.js";
+import type { UsageSummary } from "../usage/index.js";
 import type { Finding } from "./checks/check.js";
 import { diagnose, type CheckResult } from "./diagnose.js";
 import type { ClusterState, MemberState } from "./state.js";
@@ -243,6 +244,29 @@ const full = (metrics = history(0)): MemberState => member(1, { header, dbSize: 
 const contained = full({ ...history(0), 'etcd_contained_prefix{prefix="/a/"}': 1 });
 const nospace = { alarms: [{ type: "NOSPACE", memberId: 1n }] };
 const snapshotFirst = /^First save a snapshot[^`]*`etcdctl snapshot save \S+ --endpoints=http:\/\/m1`\. /;
+
+test("on etcd, the size of the history is estimated from the voter that has the least space in use", () => {
+  const none = { keys: 0, bytes: 0, oldRevisions: 0, oldBytes: 0 };
+  const summary: UsageSummary = {
+    source: "scan",
+    revision: header.revision,
+    hasHistory: false,
+    isRestricted: false,
+    isEstimate: false,
+    isPartial: false,
+    children: [],
+    ungrouped: none,
+    largestKeys: [],
+    largestUngrouped: [],
+    total: { ...none, keys: 5, bytes: 400_000 },
+  };
+  const evidenceWith = (...sizes: number[]): string[] => {
+    const members = sizes.map((dbSizeInUse, i) => member(i + 1, { header, dbSizeInUse }, history(header.revision - 1)));
+    return evidenceOf(findingsOf("compaction", [...members, silent(3)], { usage: { value: [summary] } }));
+  };
+  assert.deepEqual(evidenceWith(3.2e6, 0.6e6), []);
+  assert.deepEqual(evidenceWith(3.2e6, 3e6), ["old revisions occupy about 2.6 MB, and current keys 400 kB"]);
+});
 
 test("advice that discards anything begins with a snapshot, and says what is lost", () => {
   const compacts =

@@ -196,8 +196,11 @@ export const compaction: Check = (state, notes) => {
   const liveBytes = liveBytesOf(state);
   if (liveBytes !== undefined) {
     const { total, hasHistory } = state.usage!.value![0]!;
-    const inUseBytes = Math.max(...state.members.map(inUseBytesOf));
-    // etcd does not report the size of its history.
+    // etcd does not report the size of its history. All voters have the same one, but an idle member can still count
+    // the pages that a compaction has freed as in use, so the smallest figure is the most accurate.
+    const [inUseBytes = 0] = servingVotersOf(state)
+      .map(inUseBytesOf)
+      .sort((a, b) => a - b);
     if (hasHistory ? total.oldBytes > total.bytes : inUseBytes > pageOverheadMax * liveBytes)
       evidence.push(
         `old revisions occupy ${hasHistory ? bytesText(total.oldBytes) : `about ${bytesText(inUseBytes - liveBytes)}`}, and current keys ${bytesText(total.bytes)}`,
