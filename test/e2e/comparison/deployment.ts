@@ -152,7 +152,12 @@ export class Deployment {
       calls.some(({ response, error }) => (response ?? error) !== undefined),
     );
     await until(() => this.#stores.every(({ isReady }) => isReady), `each member of ${this.server} serves its probe`);
-    await this.call("KV/Compact", { revision: String(this.#compactRevision) });
+    try {
+      await this.call("KV/Compact", { revision: String(this.#compactRevision) });
+    } catch (error) {
+      if (!(error as Error).message.includes("request timed out")) throw error;
+      return [`${this.server}: the compaction has timed out`];
+    }
     const { leader, header } = await this.call("Maintenance/Status", {}, this.members[this.#schedule.leader]);
     this.#locks = await this.#lockKeys();
     const problems = this.#probes.flatMap(({ history, settings }, i) => {
