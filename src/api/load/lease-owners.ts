@@ -1,5 +1,6 @@
 /** Estimates how many of the existing leases each client was granted by this member, from a weighted sample of grants. */
 import { Ranking, type Source } from "./ranking.js";
+import { noSubject } from "./subjects.js";
 
 const grantsMax = 2048;
 
@@ -18,7 +19,7 @@ export class LeaseOwners {
 
   ranking(): Ranking {
     const ranking = new Ranking();
-    for (const [id, { source, weight }] of this.#grants) if (this.#exists(id)) ranking.add(source, null, weight);
+    for (const [id, { source, weight }] of this.#grants) if (this.#exists(id)) ranking.add(source, noSubject, weight);
     return ranking;
   }
 

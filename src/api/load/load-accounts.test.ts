@@ -2,7 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collectAllGarbage } from "../../platform/base/collect-garbage.test-support.js";
 import { CallBatchReader, callRecord } from "../../platform/native/index.js";
-import { emptyBytes, encodeLeaseGrantResponse, encodePutRequest, encodeRangeRequest } from "../../proto/index.js";
+import {
+  emptyBytes,
+  encodeLeaseGrantResponse,
+  encodePutRequest,
+  encodeRangeRequest,
+  encodeTxnRequest,
+  type LoadRankingInit,
+  type RequestOpInit,
+} from "../../proto/index.js";
 import { methodIndex, type ServedPath } from "../grpc/methods.js";
 import { LoadAccounts } from "./load-accounts.js";
 import { encodeSample } from "./sample.js";
@@ -66,4 +74,44 @@ test("a key is ranked for the requests that name only it, and not for the ranges
   sample("/etcdserverpb.KV/Range", encodeRangeRequest({ key: start, rangeEnd: Buffer.from("/a/b0") }));
   assert.deepEqual(ranking("requests").keys, [{ prefix: hot, amount: 2 }]);
   assert.deepEqual(ranking("requests").prefixes, [{ prefix: start, amount: 3 }]);
+});
+
+const putOperation = (key: string, valueBytes: number): RequestOpInit => ({
+  request: { case: "requestPut", value: { key: Buffer.from(key), value: Buffer.alloc(valueBytes) } },
+});
+const amountsOf = (rows: LoadRankingInit["keys"] = []): Record<string, number | undefined> =>
+  Object.fromEntries(rows.map(({ prefix, amount }) => [Buffer.from(prefix!).toString(), amount]));
+
+test("the bytes of a transaction count toward the puts that wrote them", () => {
+  const { sample, ranking } = setUp();
+  const success = [putOperation("/small/flag", 1), putOperation("/big/blob", 900_000)];
+  sample("/etcdserverpb.KV/Txn", encodeTxnRequest({ success }));
+  const { keys, prefixes } = ranking("bytes-written");
+  assert.deepEqual(amountsOf(keys), { "/big/blob": 900_015, "/small/flag": 16 });
+  assert.deepEqual(amountsOf(prefixes), { "/big/": 900_027, "/small/": 16 });
+});
+
+test("the unsampled puts of a long transaction count toward the prefix, but toward no key", () => {
+  // The sample ends at each position of a put, also within its key.
+  for (let valueBytes = 1; valueBytes <= 100; valueBytes++) {
+    const { sample, ranking } = setUp();
+    const names = Array.from({ length: 1000 }, (_, i) => `/batch/${1000 + i}`);
+    const request = encodeTxnRequest({ success: names.map((name) => putOperation(name, valueBytes)) });
+    sample("/etcdserverpb.KV/Txn", request);
+    const { keys, prefixes } = ranking("bytes-written");
+    assert.deepEqual(amountsOf(prefixes), { "/batch/": request.length });
+    for (const [key, bytes] of Object.entries(amountsOf(keys)))
+      assert.ok(names.includes(key) && bytes! < 1.1 * (request.length / names.length), `${key} has ${bytes} bytes`);
+  }
+});
+
+test("the response of a transaction counts toward what it reads", () => {
+  const { sample, ranking } = setUp();
+  const get = (key: string): RequestOpInit => ({ request: { case: "requestRange", value: { key: Buffer.from(key) } } });
+  const response = Buffer.alloc(1000);
+  sample("/etcdserverpb.KV/Txn", encodeTxnRequest({ success: [putOperation("/flag", 1), get("/a/1")] }), response);
+  sample("/etcdserverpb.KV/Txn", encodeTxnRequest({ success: [get("/a/2"), get("/a/3")] }), response);
+  const { keys, prefixes } = ranking("bytes-returned");
+  assert.deepEqual(amountsOf(keys), { "/a/1": 1000 });
+  assert.deepEqual(amountsOf(prefixes), { "/a/": 2000 });
 });

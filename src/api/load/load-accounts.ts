@@ -6,17 +6,15 @@
  */
 import { type CallBatchReader, CallKind, MetadataTag } from "../../platform/native/index.js";
 import { emptyBytes, type LoadCertificate, type LoadResponseInit } from "../../proto/index.js";
-import { servedMethods, type ServedMethod } from "../grpc/methods.js";
+import { servedMethods } from "../grpc/methods.js";
 import { LeaseOwners } from "./lease-owners.js";
 import { Ranking, type Source } from "./ranking.js";
-import { decodeSample, fieldAt, fieldsOf, headBytes, Sampler, varintOf, type Sample } from "./sample.js";
+import { decodeSample, fieldAt, headBytes, Sampler, varintOf } from "./sample.js";
+import { noSubject, subjectOfKey, subjectsOf, type Subject } from "./subjects.js";
 
 /** Recent totals cover the current period and the previous one. */
 const periodMs = 30_000;
 const nameLengthMax = 128;
-/** A longer key counts only toward its prefix, because a sample may hold only its beginning. */
-const keyBytesMax = 200;
-const prefixPattern = /^\/?(?:[^/]{0,64}\/){0,2}/;
 /** Number of certificates that are reported, and that each period remembers of closed connections. */
 const certificatesMax = 20;
 /** Tags of WatchRequest's fields. */
@@ -86,19 +84,22 @@ export class LoadAccounts {
   sampled(record: CallBatchReader): void {
     const sample = decodeSample(record.bytes, record.messageStart, record.messageEnd);
     const method = servedMethods[record.method]!;
-    const { key, rangeEnd, put } = subjectOf(method, sample);
+    const { request, response, puts } = subjectsOf(method, sample);
     const source = this.#sourceOf(record);
-    const prefix = prefixOf(key);
-    const isSingle = key.length > 0 && key.length <= keyBytesMax && rangeEnd.length === 0;
-    const single = isSingle ? Buffer.from(key).toString("latin1") : null;
     const { rankings } = this.#currentPeriod();
-    const add = (measure: (typeof measures)[number], amount: number): void =>
-      rankings.get(measure)!.add(source, prefix, sample.weight * amount, single);
-    add("requests", sample.requests);
-    add("bytes-returned", sample.responseBytes);
-    add("keys-scanned", sample.keys);
-    if (put.length > 0) add("bytes-written", sample.requestBytes);
-    if (varintOf(fieldAt(put, 3)) !== 0n) add("leased-puts", 1);
+    const add = (measure: (typeof measures)[number], subject: Subject, amount: number, keyAmount = amount): void =>
+      rankings.get(measure)!.add(source, subject, sample.weight * amount, sample.weight * keyAmount);
+    add("requests", request, sample.requests);
+    add("bytes-returned", response, sample.responseBytes);
+    add("keys-scanned", response, sample.keys);
+    // The part of a transaction that the sample lacks counts toward the prefixes of the other part, but not its keys.
+    const putBytes = puts.reduce((sum, { bytes }) => sum + bytes, 0);
+    const knownBytes = Math.min(sample.requestBytes, Math.max(sample.request.length, putBytes));
+    for (const put of puts) {
+      const share = put.bytes / (putBytes || 1);
+      add("bytes-written", put, share * sample.requestBytes, share * knownBytes);
+      if (put.hasLease) add("leased-puts", put, 1);
+    }
     if (method.path.endsWith("/LeaseGrant") && sample.responseBytes > 0)
       this.#leases.granted(varintOf(fieldAt(sample.response, 2)), source, sample.weight);
   }
@@ -120,14 +121,14 @@ export class LoadAccounts {
     const weight = count * this.#watchSampler.weigh(0);
     if (weight === 0) return;
     const key = fieldAt(bytes.subarray(messageStart, Math.min(messageEnd, messageStart + headBytes)), 1, 1);
-    this.#currentPeriod().rankings.get("watches-created")!.add(stream.source, prefixOf(key), weight);
+    this.#currentPeriod().rankings.get("watches-created")!.add(stream.source, subjectOfKey(key, true), weight);
   }
 
   report(): LoadResponseInit {
     this.#currentPeriod();
     const periods = this.#periods;
     const watches = new Ranking();
-    for (const stream of this.#watchStreams.values()) watches.add(stream.source, null, stream.watches);
+    for (const stream of this.#watchStreams.values()) watches.add(stream.source, noSubject, stream.watches);
     return {
       windowMs: Math.ceil(this.#options.nowMs() - periods[0].startMs),
       rankings: [
@@ -169,30 +170,6 @@ const textOf = (record: CallBatchReader, tag: number): string =>
 function remoteOf(record: CallBatchReader): { address: string; port: string } {
   const [, address = "", port = ""] = /^(.*?)(?::(\d+))?$/s.exec(textOf(record, MetadataTag.RemoteAddress))!;
   return { address, port };
-}
-
-function prefixOf(key: Uint8Array): string | null {
-  return key.length === 0 ? null : prefixPattern.exec(Buffer.from(key).toString("latin1"))![0];
-}
-
-/** The key or range to which a sample is attributed, and its first PutRequest. Each may be empty. */
-type Subject = Readonly<Record<"key" | "rangeEnd" | "put", Uint8Array>>;
-
-const ofKey = (key: Uint8Array, put: Uint8Array = emptyBytes): Subject => ({ key, rangeEnd: emptyBytes, put });
-const ofRange = (range: Uint8Array): Subject => ({ ...ofKey(fieldAt(range, 1)), rangeEnd: fieldAt(range, 2) });
-
-function subjectOf({ path, namesKeys }: ServedMethod, { request, response }: Sample): Subject {
-  // WatchResponse.events, Event.kv, KeyValue.key
-  if (path === "/etcdserverpb.Watch/Watch") return ofKey(fieldAt(response, 11, 2, 1));
-  if (!namesKeys) return ofKey(emptyBytes);
-  if (path.endsWith("/Put")) return ofKey(fieldAt(request, 1), request);
-  if (!path.endsWith("/Txn")) return ofRange(request);
-  const operations = [...fieldsOf(request, 2), ...fieldsOf(request, 3)];
-  const [put = emptyBytes] = operations.flatMap((operation) => fieldsOf(operation, 2));
-  const [first = emptyBytes] = operations;
-  // The put, or else a range, a deletion or a comparison.
-  const subjects = [ofKey(fieldAt(put, 1)), ofRange(fieldAt(first, 1)), ofRange(fieldAt(first, 3))];
-  return { ...(subjects.find(({ key }) => key.length > 0) ?? ofKey(fieldAt(request, 1, 3))), put };
 }
 
 function firstToExpire(certificates: readonly LoadCertificate[]): LoadCertificate[] {

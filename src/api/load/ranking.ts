@@ -1,6 +1,7 @@
 /** The totals of one measure by client, by prefix and by key, in bounded memory. */
 import { heaviestOf, HeavyHitters } from "../../platform/base/index.js";
 import type { LoadRankingInit } from "../../proto/index.js";
+import type { Subject } from "./subjects.js";
 
 const keysMax = 256;
 const listedMax = 20;
@@ -20,12 +21,12 @@ export class Ranking {
   readonly #clientPorts = new HeavyHitters<string>(keysMax);
   readonly #clientPrefixes = new HeavyHitters<string>(keysMax);
 
-  /** `prefix` is null if no key is involved, and `key` unless exactly one is. Both are in Latin-1. */
-  add({ client, port }: Source, prefix: string | null, amount: number, key: string | null = null): void {
+  /** `keyAmount` is the part of `amount` that is known to concern the key. */
+  add({ client, port }: Source, { prefix, key }: Subject, amount: number, keyAmount = amount): void {
     if (amount === 0) return;
     this.#clients.add(client, amount);
     this.#clientPorts.add(`${client}\n${port}`, amount);
-    if (key !== null) this.#keys.add(key, amount);
+    if (key !== null) this.#keys.add(key, keyAmount);
     if (prefix === null) return;
     this.#prefixes.add(prefix, amount);
     this.#clientPrefixes.add(`${client}\n${prefix}`, amount);

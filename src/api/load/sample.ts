@@ -73,18 +73,28 @@ export class Sampler {
   }
 }
 
-/** Returns the contents of each field with this number. The message may be truncated or malformed. */
-export function fieldsOf(message: Uint8Array, number: number): Uint8Array[] {
-  const found: Uint8Array[] = [];
+export interface Field {
+  readonly contents: Uint8Array;
+  /** The length of the contents before the message was truncated. */
+  readonly bytes: number;
+}
+
+/** Returns each field with this number. The message may be truncated or malformed. */
+export function sizedFieldsOf(message: Uint8Array, number: number): Field[] {
+  const found: Field[] = [];
   for (let at = 0; at < message.length;) {
     // The messages in question have only one-byte tags, varints and length-delimited fields.
     const tag = message[at++]!;
     let start = at;
     while (message[at++]! >= 0x80);
     if ((tag & 7) === 2) [start, at] = [at, at + Number(varintOf(message.subarray(start, at)))];
-    if (tag >> 3 === number) found.push(message.subarray(start, at));
+    if (tag >> 3 === number) found.push({ contents: message.subarray(start, at), bytes: at - start });
   }
   return found;
+}
+
+export function fieldsOf(message: Uint8Array, number: number): Uint8Array[] {
+  return sizedFieldsOf(message, number).map(({ contents }) => contents);
 }
 
 /** Follows a path of field numbers. Returns no bytes if a field is absent. */
