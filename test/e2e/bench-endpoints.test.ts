@@ -65,10 +65,17 @@ describe("an empty cluster", () => {
     const { exited, output } = load("--seconds=2");
     await exited;
     assert.match(output(), verdict);
+    assert.match(output(), /members with a slow disk\W+1\W+0\W+not met/);
     assert.match((await runOwnEtcdctl([`--endpoints=127.0.0.1:${member.clientPort}`, "doctor"])).stdout, verdict);
     const check = ["disk-check", `--data-dir=${member.member!.options.dataDir}-new`, "--duration=4s"];
     const [strace, ...args] = onSlowDisk(programPath("etcdutl"), ...check);
     assert.match((await runProgram(strace!, args)).stdout.replaceAll(/\s+/g, " "), verdict);
+  });
+
+  test("does not meet the disk budget with too few syncs for a verdict", async () => {
+    const { exited, output } = load("--only=put-200", "--seconds=0.3");
+    assert.deepEqual(await exited, [0, null], output());
+    assert.doesNotMatch(output(), /members with a slow disk\W+0/);
   });
 
   test("is compacted after the run", async () => {
@@ -94,15 +101,16 @@ describe("an empty cluster", () => {
     await readFirstRevision();
   });
 
-  test("causes a short error, and is cleaned up, if it restarts during the run", async () => {
-    const { exited, output } = load("--only=put-200", "--seconds=600");
-    await until(async () => (await written()) > 2, "the load has started");
-    await member.member!.kill();
-    await member.relaunch().ready();
-    assert.deepEqual(await exited, [1, null], output());
-    assert.doesNotMatch(output(), /panicked|measure-ms/);
-    assert.equal(await written(), 0);
-  });
+  for (const end of ["kill", "stop"] as const)
+    test(`causes a short error, and is cleaned up, if it restarts after a ${end} during the run`, async () => {
+      const { exited, output } = load("--only=put-200", "--seconds=600");
+      await until(async () => (await written()) > 2, "the load has started");
+      await member.member![end]();
+      await member.relaunch().ready();
+      assert.deepEqual(await exited, [1, null], output());
+      assert.doesNotMatch(output(), /panicked|measure-ms|\ufffd/);
+      assert.equal(await written(), 0);
+    });
 });
 
 describe("a cluster with a small quota", () => {
@@ -166,7 +174,7 @@ describe("a running cluster", () => {
   test("is benchmarked, gets a diagnosis, and keeps only its original data", async () => {
     const { exited, output } = load("--yes", "--seconds=2");
     assert.deepEqual(await exited, [0, null], output());
-    assert.match(output(), /members with a slow disk.*failed requests\W+0\W+0\W+met.*Put throughput is limited by/s);
+    assert.match(output(), /backend commit.*failed requests\W+0\W+0\W+met.*Put throughput is limited by/s);
     assert.equal(await written(), 0);
     assert.equal(await count("\0", "\0"), 1);
   });

@@ -1,5 +1,5 @@
 /** Summarizes the measurements of an existing cluster as plain data, from which all forms of the report are made. */
-import { diskVerdictOf, syncCountsOf } from "../../../src/tools/tuning/index.js";
+import { diskVerdictOf, syncCountsOf, worstDiskVerdict } from "../../../src/tools/tuning/index.js";
 import { histogramSum, meanMs, quantile, upperBound } from "../metrics.js";
 import type { BenchOptions } from "../options.js";
 import { percentilePoints } from "../plot.js";
@@ -27,7 +27,8 @@ export function summarizeRun(
   const slowDisks = syncs.filter(({ verdict }) => verdict === "slow").length;
   const budgets = budgetsOf(readings, offered ? latencyOf(offered.result.latency!).p99 : Number.NaN, survey.settings);
   const failed = measured.reduce((sum, { result }) => sum + result.failed, 0);
-  budgets.unshift({ what: "members with a slow disk", value: slowDisks, max: 0, unit: "", met: slowDisks === 0 });
+  if (worstDiskVerdict(syncs.map(({ verdict }) => verdict)) !== "inconclusive")
+    budgets.unshift({ what: "members with a slow disk", value: slowDisks, max: 0, unit: "", met: slowDisks === 0 });
   budgets.push({ what: "failed requests", value: failed, max: 0, unit: "", met: failed === 0 });
   const evidence = evidenceOf(survey, measured, options);
   return {

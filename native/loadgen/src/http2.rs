@@ -129,8 +129,9 @@ impl Http2Connection {
                 true
             }
             kind::GOAWAY => panic!(
-                "the server sent GOAWAY: {}",
-                String::from_utf8_lossy(payload)
+                "the server is closing the connection (GOAWAY with error code {} \"{}\")",
+                read_u32(&payload[4..]),
+                payload[8..].escape_ascii()
             ),
             _ => header.stream == 0,
         }
