@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { cp, mkdir, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
-import { dirname, join, relative } from "node:path";
+import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 import {
@@ -48,9 +48,15 @@ const speedUpCargo = async (): Promise<void> => {
   const built = join(process.env["CARGO_TARGET_DIR"] ?? join(packageRoot, "native", "target"), "release");
   const target = join(dir.path, "target");
   env["CARGO_TARGET_DIR"] = target;
-  const filter = (path: string): boolean => !/etcd[-_]|examples/.test(relative(built, path));
-  if (existsSync(built))
-    await cp(built, join(target, "release"), { recursive: true, preserveTimestamps: true, filter });
+  if (existsSync(built)) {
+    const archive = join(dir.path, "dependencies.tar");
+    const pack = ["tar", "-cf", archive, "--format=posix", "--exclude=*etcd[-_]*", "--exclude=*examples*", "release"];
+    // Other tests build in that directory, and Cargo holds this lock while they do.
+    await run("flock", [join(built, ".cargo-lock"), ...pack], { cwd: dirname(built) });
+    await mkdir(target);
+    await run("tar", ["-xf", archive, "-C", target]);
+    await rm(archive);
+  }
   const profiles = ["etcd-core", "etcd-addon"].map((name) => `${name} = { opt-level = 0, debug = 0 }\n`);
   await mkdir(join(dir.path, ".cargo"));
   await writeFile(join(dir.path, ".cargo", "config.toml"), `[profile.release.package]\n${profiles.join("")}`);
