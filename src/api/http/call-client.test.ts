@@ -190,3 +190,25 @@ test("exempts internal calls from the metrics and the call limit", async () => {
   client.cancel(id, new ErrContextCanceled());
   await assert.rejects(reply);
 });
+
+test("the parts of a message count until it is complete, discarded or canceled", () => {
+  let buffered = 0;
+  const client = new CallClient(new FakeMain().submit, { callsMax: 1, onBuffered: (bytes) => (buffered += bytes) });
+  const stream = client.open(call(""), { message: () => {}, end: () => {} });
+  const bufferedAfter = (write: (replies: ReplyBatchWriter) => void): number => {
+    const replies = new ReplyBatchWriter();
+    write(replies);
+    client.receive(replies.bytes, 0, replies.length);
+    return buffered;
+  };
+  const receive = (kind: ReplyKind): number =>
+    bufferedAfter((replies) => replies.message(stream.id, kind, Buffer.alloc(10)));
+  assert.deepEqual([ReplyKind.Part, ReplyKind.Part, ReplyKind.LastPart, ReplyKind.Part].map(receive), [10, 20, 0, 10]);
+  assert.equal(
+    bufferedAfter((replies) => replies.dropParts(stream.id)),
+    0,
+  );
+  assert.equal(receive(ReplyKind.Part), 10);
+  stream.cancel(new ErrContextCanceled());
+  assert.equal(buffered, 0);
+});

@@ -111,7 +111,7 @@ interface CallClientOptions {
   /** Receives every call except internal calls and the member's own. */
   readonly audit?: Audit | undefined;
   readonly samplesLoad?: boolean;
-  /** Called with the size of each buffer that is allocated for a message in parts. */
+  /** Called with the size of each part of a message as it arrives, and with its negative size when it is released. */
   readonly onBuffered?: (bytes: number) => void;
 }
 
@@ -281,6 +281,7 @@ export class CallClient {
     const state = this.#inFlight.get(id);
     if (state === undefined) return undefined;
     this.#inFlight.delete(id);
+    this.#releaseParts(state);
     if (state.isInternal) this.#internalCount--;
     state.counter?.ended(state.method, code, (performance.now() - state.sinceMs) / 1000);
     state.audit?.ended(code);
@@ -311,13 +312,14 @@ export class CallClient {
     }
     const messageEnd = at + 16 + view.getUint32(at + 12, true);
     if (kind === ReplyKind.Part && code === PartCode.Summary) return;
-    if (kind === ReplyKind.Part) return this.#bufferPart(state, bytes.subarray(at + 16, messageEnd), code === 1);
+    if (kind === ReplyKind.Part && code === PartCode.Discard) return this.#releaseParts(state);
+    if (kind === ReplyKind.Part) return this.#bufferPart(state, bytes.subarray(at + 16, messageEnd));
     if (kind !== ReplyKind.End) {
       let message = bytes.subarray(at + 16, messageEnd);
       if (kind === ReplyKind.LastPart) {
-        this.#onBuffered?.(state.parts.reduce((sum, { length }) => sum + length, message.length));
-        message = Buffer.concat([...state.parts, message]);
-        freeBuffers(state.parts.splice(0));
+        this.#bufferPart(state, message);
+        message = Buffer.concat(state.parts);
+        this.#releaseParts(state);
       }
       state.counter?.sent(state.method, message.length);
       state.audit?.received(message, !state.isStream);
@@ -334,11 +336,15 @@ export class CallClient {
     state.end(errorOf(status, text));
   }
 
-  /** Buffers one part of a message or, if `isDropped`, discards the parts received so far. */
-  #bufferPart(state: CallState, bytes: Uint8Array, isDropped: boolean): void {
+  #bufferPart({ parts }: CallState, bytes: Uint8Array): void {
     this.#onBuffered?.(bytes.length);
-    if (isDropped) state.parts = [];
-    else state.parts.push(Buffer.from(bytes));
+    parts.push(Buffer.from(bytes));
+  }
+
+  #releaseParts({ parts }: CallState): void {
+    if (parts.length === 0) return;
+    this.#onBuffered?.(-parts.reduce((sum, { length }) => sum + length, 0));
+    freeBuffers(parts.splice(0));
   }
 
   #nextId(): number {

@@ -94,7 +94,7 @@ export class HttpService {
       samplesLoad,
       thread,
       sequence: data.history?.sequence,
-      onBuffered: (bytes) => unsent.expect(bytes),
+      onBuffered: (bytes) => unsent.expect(jsonGrowthMax * bytes),
     });
     const logger = new PortLogger(send, data.logsDebug);
     const { messageBytesMax, served, slowAfterMs, logsDebug } = data;

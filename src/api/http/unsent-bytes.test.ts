@@ -47,10 +47,12 @@ test("a reader that has caught up gets the full time for its next response", () 
   assert.ok(reader.isDisconnected);
 });
 
-test("an expected response makes ranges wait for one iteration, and does not use up the capacity", async () => {
+test("an expected response makes ranges wait until it has been converted, and does not use up the capacity", async () => {
   const unsent = new UnsentBytes(options);
   unsent.expect(300);
+  await setImmediate();
   unsent.expect(200);
+  unsent.expect(-500);
   assert.deepEqual([unsent.total, unsent.hasCapacity], [500, true]);
   unsent.change(30);
   await setImmediate();

@@ -43,8 +43,6 @@ export class UnsentBytes {
   #unsentBytes = 0;
   /** Memory in addition to the unsent bytes: expected responses, and the sent parts of incomplete messages. */
   #otherBytes = 0;
-  /** The bytes passed to `expect` in this iteration of the event loop. */
-  #expectedBytes = 0;
   /**
    * For each response, the start of its current stall window and the bytes sent since. Tracked only above half of the
    * limit.
@@ -72,18 +70,13 @@ export class UnsentBytes {
   }
 
   /**
-   * Counts bytes that are about to become a response, until the end of this iteration of the event loop. Otherwise the
-   * apply thread would build further large responses while this thread converts one to JSON.
+   * Counts bytes that are about to become a response. Otherwise the apply thread would build further large responses
+   * while this thread receives one and converts it to JSON. A negative number takes effect only at the end of this
+   * iteration of the event loop, when the response counts as unsent.
    */
   expect(bytes: number): void {
-    if (this.#expectedBytes === 0) {
-      setImmediate(() => {
-        this.change(0, -this.#expectedBytes);
-        this.#expectedBytes = 0;
-      });
-    }
-    this.#expectedBytes += bytes;
-    this.change(0, bytes);
+    if (bytes < 0) setImmediate(() => this.change(0, bytes));
+    else this.change(0, bytes);
   }
 
   /** Disconnects stalled clients if too much is buffered. Must be called every few seconds. */
