@@ -50,6 +50,10 @@ export interface UwsWebSocket<Data> {
    * Returns 0 if the message was buffered, 1 if it was sent, and 2 if it was dropped because of the backpressure limit.
    */
   send(message: string | Uint8Array, isBinary: boolean, compress: boolean): number;
+  /** These three send one message in fragments. No other message may come in between. */
+  sendFirstFragment(message: Uint8Array, isBinary: boolean, compress: boolean): void;
+  sendFragment(message: Uint8Array, compress: boolean): void;
+  sendLastFragment(message: Uint8Array, compress: boolean): void;
   getBufferedAmount(): number;
   /** Closes the socket without a closing handshake, and runs the `close` handler. */
   close(): void;

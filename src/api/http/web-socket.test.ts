@@ -33,6 +33,17 @@ class Socket implements UwsWebSocket<SocketData> {
     this.sent.push(Buffer.from(message as Uint8Array).toString());
     return 1;
   }
+  sendFirstFragment(message: Uint8Array): void {
+    this.sent.push("");
+    this.sendFragment(message);
+  }
+  sendFragment(message: Uint8Array): void {
+    this.sent[this.sent.length - 1] += Buffer.from(message).toString();
+    this.buffered += message.length;
+  }
+  sendLastFragment(message: Uint8Array): void {
+    this.sendFragment(message);
+  }
   getBufferedAmount(): number {
     return this.buffered;
   }
@@ -110,6 +121,19 @@ test("messages become body chunks, and response lines become messages without th
   socket.buffered = 0;
   behavior.drain(socket);
   assert.equal(socket.isClosed, true);
+});
+
+test("the socket gets a large message at the client's pace, and the next one after it", async () => {
+  const large = "0123456789".repeat(200_000);
+  const { socket, behavior, unsent } = open({}, { response: { status: 200, headers: [], body: `${large}\nnext` } });
+  await nextIteration();
+  for (let i = 0; i < 20 && !socket.isClosed; i++) {
+    assert.ok(socket.buffered <= 256 << 10);
+    socket.buffered = 0;
+    behavior.drain(socket);
+    await nextIteration();
+  }
+  assert.deepEqual([socket.sent, socket.isClosed, unsent.total], [[large, "next"], true, 0]);
 });
 
 test("buffers messages up to a limit until the handler reads them", () => {

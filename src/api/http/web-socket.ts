@@ -19,6 +19,11 @@ import type { UwsWebSocket, UwsWebSocketBehavior } from "./uws.js";
 /** The headers of the upgrade request that the router checks again. All others are dropped. */
 const forwardedHeaders: ReadonlySet<string> = new Set(["host", "origin"]);
 const lineEnd = 0x0a;
+/**
+ * A larger message is sent in fragments, at the client's pace. uWebSockets.js would copy all of it, and copy the rest
+ * again and again while the client reads.
+ */
+const fragmentBytesMax = 256 << 10;
 
 /** The state attached to a socket. */
 export interface SocketData {
@@ -66,6 +71,10 @@ class SocketExchange implements HttpRequest {
   readonly #bodyBytesMax: number;
   readonly #chunks: BodyChunks;
   readonly #unsent: UnsentMessages;
+  /** The lines that the socket does not have completely yet. It has the first `#offset` bytes of the first one. */
+  readonly #waiting: Uint8Array[] = [];
+  #offset = 0;
+  #waitingBytes = 0;
   #isDisconnected = false;
   #closesWhenDrained = false;
   readonly #disconnectCallbacks: (() => void)[] = [];
@@ -134,6 +143,7 @@ class SocketExchange implements HttpRequest {
 
   closed(): void {
     this.#isDisconnected = true;
+    this.#waiting.length = 0;
     this.#unsent.abandon();
     this.#chunks.discardIfUnread();
     for (const callback of this.#disconnectCallbacks.splice(0)) callback();
@@ -152,16 +162,33 @@ class SocketExchange implements HttpRequest {
 
   #send(line: Uint8Array): boolean {
     if (this.#isDisconnected) return true;
-    // The sockets negotiate no compression. Requesting it avoids a shortcut for large messages, in which older versions
-    // of uWebSockets.js lose bytes if the socket accepts only a part.
-    this.#socket.send(line.at(-1) === lineEnd ? line.subarray(0, -1) : line, false, true);
+    this.#waiting.push(line);
+    this.#waitingBytes += line.length;
     this.#unsent.add(line);
     return this.#pollDrained();
   }
 
-  /** Accounts for what the socket has sent, and returns whether that is everything. */
+  /** Passes the first waiting line to the socket, or its next fragment. */
+  #sendNext(): void {
+    const [socket, line, start] = [this.#socket, this.#waiting[0]!, this.#offset];
+    const textBytes = line.at(-1) === lineEnd ? line.length - 1 : line.length;
+    const end = Math.min(textBytes, start + fragmentBytesMax);
+    const [bytes, isLast] = [line.subarray(start, end), end === textBytes];
+    this.#waitingBytes -= (isLast ? line.length : end) - start;
+    this.#offset = isLast ? 0 : end;
+    if (isLast) this.#waiting.shift();
+    // The sockets negotiate no compression. Requesting it avoids a shortcut for large messages, in which older versions
+    // of uWebSockets.js lose bytes if the socket accepts only a part.
+    if (start === 0 && isLast) socket.send(bytes, false, true);
+    else if (start === 0) socket.sendFirstFragment(bytes, false, true);
+    else if (isLast) socket.sendLastFragment(bytes, true);
+    else socket.sendFragment(bytes, true);
+  }
+
+  /** Sends what the socket has room for, accounts for what it has sent, and returns whether that is everything. */
   #pollDrained(): boolean {
-    const buffered = this.#socket.getBufferedAmount();
+    while (this.#waiting.length > 0 && this.#socket.getBufferedAmount() < fragmentBytesMax) this.#sendNext();
+    const buffered = this.#socket.getBufferedAmount() + this.#waitingBytes;
     // The socket also counts the headers of frames.
     this.#unsent.sent(Math.max(0, this.#unsent.bytes - buffered));
     return buffered === 0;
@@ -174,7 +201,7 @@ class SocketExchange implements HttpRequest {
   #close(): void {
     setImmediate(() => {
       if (this.#isDisconnected) return;
-      if (this.#socket.getBufferedAmount() === 0) this.#socket.close();
+      if (this.#pollDrained()) this.#socket.close();
       else this.#closesWhenDrained = true;
     });
   }
